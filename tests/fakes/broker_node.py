@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream.record import build_batch, encode_records
+from millstream.transport import Limits, Server
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_server.broker.app import BrokerApp
@@ -54,7 +55,7 @@ class BrokerNode:
             random=Random(node_id),
             metrics=self.registry,
         )
-        self.server = grpc.aio.server(options=_OPTIONS)
+        self.server = Server(Limits(message_bytes_max=16 << 20))
         self._table = CallTable(self.server, self.registry, callers=callers)
         self.port = self.server.add_insecure_port("127.0.0.1:0")
         self._channel: grpc.aio.Channel | None = None

@@ -24,6 +24,19 @@ class ManualExecutor:
 
     def __init__(self) -> None:
         self.jobs: deque[tuple[Callable[[], Any], Callable[..., None]]] = deque()
+        # The work for the end of the event loop's iteration, which precedes the next job.
+        self.deferred: dict[Callable[[], None], None] = {}
+
+    def soon(self, job: Callable[[], None]) -> None:
+        """See ``Soon.add``."""
+        self.deferred[job] = None
+
+    def end_iteration(self) -> None:
+        """Run the deferred work."""
+        while self.deferred:
+            job = next(iter(self.deferred))
+            del self.deferred[job]
+            job()
 
     def submit(
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
@@ -44,7 +57,10 @@ class ManualExecutor:
         self.run()
 
     def step(self) -> None:
-        """Run the oldest job."""
+        """End the iteration, and run the oldest job if there is one."""
+        self.end_iteration()
+        if not self.jobs:
+            return
         job, done = self.jobs.popleft()
         try:
             result = job()
@@ -55,7 +71,7 @@ class ManualExecutor:
 
     def run(self) -> None:
         """Run jobs until none is left."""
-        while self.jobs:
+        while self.jobs or self.deferred:
             self.step()
 
 
@@ -82,7 +98,7 @@ def make_batch(
 
 def begin_epoch(directory: LogDirectory, log: Log, epoch: int) -> int:
     """Begin a leader epoch without a writer; returns the offset that it begins at."""
-    history = log.files.epochs_with(epoch)
+    history = log.epochs_with(epoch)
     directory.begin_epochs({log: history})
     return history.entries[-1].start_offset
 
@@ -111,7 +127,7 @@ class Appender:
             random=Random(1),
         )
         self.directory.open()
-        self.writer = DirectoryWriter(self.directory, self.executor)
+        self.writer = DirectoryWriter(self.directory, self.executor, self.executor.soon)
         # (base offset, end offset) of appends that were acknowledged, in order.
         self.acknowledged: list[tuple[int, int]] = []
         self.errors: list[StorageError] = []
@@ -128,7 +144,13 @@ class Appender:
         return self.log.path
 
     def submit(self, *batches: IncomingBatch, epoch: int = 1, now_ms: int = 1_000) -> None:
-        """Stage and submit one append; it waits for ``executor``."""
+        """Submit one append in an iteration of its own. If it needs a sync, it waits for
+        ``executor``."""
+        self.stage(*batches, epoch=epoch, now_ms=now_ms)
+        self.executor.end_iteration()
+
+    def stage(self, *batches: IncomingBatch, epoch: int = 1, now_ms: int = 1_000) -> None:
+        """Stage and submit one append, without ending the iteration."""
         if self.log.epochs.latest != epoch:
             self.executor.run()
             begin_epoch(self.directory, self.log, epoch)

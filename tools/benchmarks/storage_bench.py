@@ -16,6 +16,7 @@ from random import SystemRandom
 
 from millstream.record import build_batch, encode_records, parse_header
 from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -76,11 +77,7 @@ class Load:
             self.latencies.append(time.perf_counter() - began)
             self.next(log)
 
-        if log.can_write_now:
-            self.writer.write_now(log, staged)
-            asyncio.get_running_loop().call_soon(done, 0, None)
-        else:
-            self.writer.submit(log, staged, done)
+        self.writer.submit(log, staged, done)
 
 
 async def measure_appends(
@@ -89,14 +86,15 @@ async def measure_appends(
 ) -> dict[str, float]:  # fmt: skip
     """Measure append throughput and latency on ``logs`` logs with ``in_flight`` appends each."""
     directory = directory_at(f"{folder}/log")
-    writer = DirectoryWriter(directory, ThreadExecutor("log-directory", asyncio.get_running_loop()))
+    thread = ThreadExecutor("log-directory", asyncio.get_running_loop())
+    writer = DirectoryWriter(directory, thread, Soon().add)
     batch = batch_of(batch_bytes)
     load = Load(writer, batch, bytes_max)
     made = [
         directory.create_log(bytes([n]) * 16, n, LogConfig(flush_mode=mode)) for n in range(logs)
     ]
     for log in made:
-        directory.begin_epochs({log: log.files.epochs_with(1)})
+        directory.begin_epochs({log: log.epochs_with(1)})
     began, cpu = time.perf_counter(), time.process_time()
     load.deadline = began + seconds
     for log in made:

@@ -44,6 +44,7 @@ from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig
 from millstream_server.storage.model.errors import StorageError
@@ -123,9 +124,11 @@ class BrokerApp:
         """
         self._upkeep_thread = self._thread("log-upkeep")
         await run_job(self._upkeep_thread, partial(self.directory.open, progress))
+        self._soon = Soon()
         self.writer = DirectoryWriter(
             self.directory,
             self._thread("log-writer"),
+            self._soon.add,
             observe_flush=self._metrics.flushes.observe,
         )
 
@@ -185,6 +188,7 @@ class BrokerApp:
             cluster=cluster,
             directory=self.directory,
             writer=self.writer,
+            soon=self._soon,
             reads=ReadPool(
                 [self._thread(f"log-read-{n}") for n in range(config.cold_read_threads)]
             ),
@@ -227,7 +231,7 @@ class BrokerApp:
     def register(self, table: CallTable) -> None:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
-        ReplicationServicer(self._leader, self.counters).register(table)
+        ReplicationServicer(self._leader, self.replicas.context).register(table)
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""

@@ -93,13 +93,12 @@ class BrokerServicer:
     async def produce(self, stream: Stream, caller: Caller) -> None:
         """Append the batches that a producer sends."""
         with self._open_stream("produce"):
-            producer = ProduceStream(self._appender, caller.address, from_node=caller.from_node)
-            await producer.run(stream)
+            await ProduceStream(self._appender, stream, from_node=caller.from_node).run()
 
     async def fetch(self, stream: Stream, caller: Caller) -> None:
         """Push batches to a consumer."""
         with self._open_stream("fetch"):
-            await FetchStream(self._replicas, caller.address).run(stream)
+            await FetchStream(self._replicas, stream).run()
 
     async def subscribe(
         self, request: pb.SubscribeRequest, caller: Caller

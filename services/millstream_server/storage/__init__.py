@@ -14,12 +14,12 @@ A broker uses the package like this::
 
     directory = LogDirectory(path, files, clock, config, random=SystemRandom())
     directory.open(progress)                           # blocks during recovery
-    writer = DirectoryWriter(directory, ThreadExecutor("log-directory", loop))
+    writer = DirectoryWriter(directory, ThreadExecutor("log-directory", loop), Soon().add)
     log = directory.create_log(topic_id, partition, log_config)
     writer.begin_epoch(log, leader_epoch, done)        # before the first append of an epoch
     verdicts = log.check_producers(headers, now_ms)    # do not await between this and ``stage``
     staged = log.stage(batches, leader_epoch, append_timestamp_ms)
-    writer.submit(log, staged, done)                   # or writer.write_now if log.can_write_now
+    writer.submit(log, staged, done)
     log.read(offset, bytes_max, end_offset)            # on a thread, unless reads_from_memory
     writer.when_idle(…); directory.close()             # clean shutdown
 """

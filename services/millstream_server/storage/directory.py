@@ -43,6 +43,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_files import DirectoryParts, LogState
 from millstream_server.storage.log.new_folders import NewFolders
+from millstream_server.storage.log.recent import RecentBatches
 from millstream_server.storage.log.recovery import LogRecovery, RecoveredLog
 from millstream_server.storage.log.segments import DELETED_SUFFIX, SegmentList
 from millstream_server.storage.log.trash import Trash
@@ -139,6 +140,7 @@ class LogDirectory:
             self._epochs,
             self._new_folders,
             self.trash,
+            RecentBatches(config.recent_bytes_max),
             self.retention_due,
             config.recovery_point_bytes,
             self._require_format,
@@ -288,7 +290,7 @@ class LogDirectory:
         log = Log(key, path, config, recovered.state, self._parts)
         if recovered.state.corruption is None:
             self._epochs.put(key.folder_name, log.epochs)
-            log.files.update_checkpoint()
+            log.update_checkpoint()
             if recovered.old_epochs_path is not None:
                 self._old_epochs.append(recovered.old_epochs_path)
         self.logs[key] = log
@@ -338,7 +340,7 @@ class LogDirectory:
         except OSError as error:
             incomplete = self.logs.pop(key, None)
             if incomplete is not None:
-                incomplete.files.retire()
+                incomplete.retire()
             raise self.health.error_for("creating a log", error) from error
 
     def _recover_existing(self, name: str, config: LogConfig) -> RecoveredLog:
@@ -377,7 +379,7 @@ class LogDirectory:
             return False
         self.health.check()
         name = log.key.folder_name
-        log.files.is_moving = True
+        log.is_moving = True
         try:
             number = 0
             suffix = DAMAGED_SUFFIX if damaged else DELETED_SUFFIX
@@ -386,10 +388,10 @@ class LogDirectory:
             self._files.rename(log.path, aside)
         except OSError as error:
             # The folder was not renamed. The log stays registered, so a corrupt log stays offline.
-            log.files.is_moving = False
+            log.is_moving = False
             raise self.health.error_for("renaming a log's folder", error) from error
         del self.logs[log.key]
-        log.files.retire()
+        log.retire()
         self._offsets.drop(name)
         self._epochs.drop(name)
         if not damaged:
@@ -429,7 +431,7 @@ class LogDirectory:
             ).run()
         except OSError as error:
             raise self.health.error_for("truncating a corrupt log", error) from error
-        old.files.retire()
+        old.retire()
         log = self._adopt(old.key, old.config, recovered)
         self.save_checkpoints()
         return log
@@ -507,14 +509,14 @@ class LogDirectory:
                     self.mark_damaged_log(*log.key)
                 elif log.failure is None:
                     log.writer.flush(save=False)
-                    log.files.update_checkpoint()
+                    log.update_checkpoint()
                     if log.recovery_point != log.written_end_offset:
                         unclean.append(log.key)
                     with suppress(OSError):  # A failure only wastes disk space.
-                        log.files.segments.active.store.release_reserve()
+                        log.segments.active.store.release_reserve()
             except StorageError:
                 unclean.append(log.key)
-            log.files.retire()
+            log.retire()
 
         self.run_all([partial(leave, log) for log in self.all_logs()])
         self._files.close()

@@ -1,13 +1,15 @@
-"""Group commit: one job on the writer thread writes and syncs all pending appends.
+"""Group commit: all appends of one event loop iteration are written together.
 
-Each log directory has one thread, which writes and syncs in the same job. In measurements this was
-faster than running only the sync in an executor, and faster than using several threads.
+An append that needs no sync is written on the event loop, because that is faster than waking a
+thread. All other work runs on the one thread of the log directory, which writes and syncs in the
+same job. In measurements this was faster than running only the sync in an executor, and faster than
+using several threads.
 
 At most one job runs at a time, and work that arrives meanwhile goes into the next job. A job is a
 list of rounds. A round writes its appends log by log, and then syncs each written log that is in
 fsync mode. Other work, such as retention or a flush, runs between rounds, so it sees all appends
-that were submitted before it. Leader epochs that begin in the same job are saved together, because
-thousands of them begin when a broker fails.
+that were submitted to its log before it. Leader epochs that begin in the same job are saved
+together, because thousands of them begin when a broker fails.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.storage.directory import LogDirectory
@@ -32,12 +34,6 @@ from millstream_server.storage.model.errors import (
 )
 
 WorkDone = Callable[[object, StorageError | None], None]
-
-
-class _Append(Struct):
-    log: Log
-    staged: StagedAppend
-    done: AppendDone
 
 
 class _Work(Struct):
@@ -64,10 +60,12 @@ class _LogRound(Struct):
     """The appends of one log in one round, and their results."""
 
     log: Log
-    appends: list[_Append] = field(default_factory=list)
-    # The appends that no truncation has invalidated, and how many of them were written.
-    current: list[_Append] = field(default_factory=list)
+    appends: list[StagedAppend]
+    callbacks: list[AppendDone]
+    # How many leading appends a truncation has invalidated, and how many after them were written.
+    stale: int = 0
     written: int = 0
+    synced_end_offset: int = 0
     # The error that stopped the remaining appends. After a failed sync, it applies to all of them.
     error: StorageError | None = None
 
@@ -85,18 +83,25 @@ class DirectoryWriter:
         self,
         directory: LogDirectory,
         executor: Executor,
+        soon: Callable[[Callable[[], None]], None],
         *,
         timer: Callable[[], float] = time.perf_counter,
         observe_flush: Callable[[float], None] | None = None,
     ) -> None:
-        """``executor`` must have one thread and be used for nothing else. ``observe_flush`` is
-        called on the event loop with the duration of each round of syncs, in seconds."""
+        """``executor`` must have one thread and be used for nothing else. ``soon`` is
+        ``Soon.add``. ``observe_flush`` is called on the event loop with the duration of each round
+        of syncs, in seconds."""
         self._directory = directory
         self._config = directory.config
         self._executor = executor
         self._timer = timer
         self._observe_flush = observe_flush
-        self._waiting: list[_Append | _Work | _Begin] = []
+        self._soon = soon
+        # The steps of the next job, and the round that will follow them.
+        self._waiting: list[_Step] = []
+        self._round: dict[Log, _LogRound] = {}
+        # Appends that need no sync. A log is never in both this and ``_round``.
+        self._unsynced: dict[Log, _LogRound] = {}
         self._running = False
         self._waiting_bytes = 0
         self._idle_callbacks: list[Callable[[], None]] = []
@@ -129,16 +134,36 @@ class DirectoryWriter:
         ``done(synced_end_offset, error)`` is called once the append is written and, in fsync mode,
         synced. It is never called from within this method.
         """
-        if staged.key != log.key:
+        if staged.key is not log.key:
             raise ValueError("the append was staged by another log")
         self._waiting_bytes += staged.size_bytes
-        self._waiting.append(_Append(log, staged, done))
-        self._start()
+        part = self._round.get(log) or self._unsynced.get(log)
+        if part is None:
+            part = self._unsynced[log] = _LogRound(log, [staged], [done])
+        else:
+            part.appends.append(staged)
+            part.callbacks.append(done)
+        if log not in self._round and log.must_sync(staged.end_offset):
+            self._round[log] = self._unsynced.pop(log)
+        self._soon(self._commit)
 
-    def write_now(self, log: Log, staged: StagedAppend) -> None:
-        """Write an append on the event loop with ``log.write_now``, whose errors this raises.
-        Allowed only while ``log.can_write_now`` is true."""
-        log.write_now(staged)
+    def _commit(self) -> None:
+        """Write the appends that need no sync, and pass the others to the thread."""
+        if self._round:
+            self._start()
+        for log in tuple(self._unsynced):
+            part = self._unsynced.get(log)
+            # If the thread still has earlier appends of the log, ``_finish`` calls this again.
+            if part is not None and log.in_flight <= len(part.appends):
+                del self._unsynced[log]
+                try:
+                    self._write(part)
+                except Exception as error:  # noqa: BLE001 - after a bug, nothing may succeed
+                    part.error = self._directory.health.fail("writing", error)
+                self._settle(part)
+                _complete(part)
+        if self._idle_callbacks:
+            self._tell_if_idle()
 
     def run(
         self,
@@ -147,14 +172,22 @@ class DirectoryWriter:
         done: Callable[[T | None, StorageError | None], None],
     ) -> None:
         """Run a job that changes the log's files, such as ``retain``, ``delete_before``, ``flush``
-        or ``truncate_to``, after all work submitted so far. ``done`` is never called from within
-        this method."""
+        or ``truncate_to``, after all work submitted for that log. ``done`` is never called from
+        within this method."""
         self._add_job(_Work(log, job, done))  # type: ignore[arg-type]
 
     def _add_job(self, job: _Work | _Begin) -> None:
+        if job.log in self._unsynced:
+            self._round[job.log] = self._unsynced.pop(job.log)
+        self._close_round()
         self._waiting.append(job)
         self._jobs[job.log] = self._jobs.get(job.log, 0) + 1
         self._start()
+
+    def _close_round(self) -> None:
+        if self._round:
+            self._waiting.append(self._round)
+            self._round = {}
 
     def has_jobs(self, log: Log) -> bool:
         """Return True while a log has unfinished jobs or epoch changes. They may still change its
@@ -231,8 +264,8 @@ class DirectoryWriter:
         return interval_ms if own_ms is None else min(interval_ms, own_ms)
 
     def listen(self, log: Log, listener: Callable[[int], None] | None) -> None:
-        """Register a listener that receives a log's written end offset after each write and before
-        its sync, on the event loop. None removes the listener. ``write_now`` does not call it."""
+        """Register a listener that receives a log's written end offset after each write of the
+        thread and before its sync, on the event loop. None removes the listener."""
         if listener is None:
             self._listeners.pop(log, None)
         else:
@@ -240,26 +273,21 @@ class DirectoryWriter:
 
     def when_idle(self, callback: Callable[[], None]) -> None:
         """Call ``callback`` as soon as no work is queued or running, which may be immediately."""
-        if self._running or self._waiting:
-            self._idle_callbacks.append(callback)
-        else:
-            callback()
+        self._idle_callbacks.append(callback)
+        self._tell_if_idle()
+
+    def _tell_if_idle(self) -> None:
+        if not (self._running or self._waiting or self._round or self._unsynced):
+            callbacks, self._idle_callbacks = self._idle_callbacks, []
+            for callback in callbacks:
+                callback()
 
     # -- jobs ------------------------------------------------------------------------------------
     def _start(self) -> None:
-        if self._running or not self._waiting:
+        if self._running or not (self._waiting or self._round):
             return
-        waiting, self._waiting = self._waiting, []
-        steps: list[_Step] = []
-        for item in waiting:
-            if not isinstance(item, _Append):
-                steps.append(item)
-                continue
-            if not steps or not isinstance(steps[-1], dict):
-                steps.append({})
-            rounds = steps[-1]
-            assert isinstance(rounds, dict)
-            rounds.setdefault(item.log, _LogRound(item.log)).appends.append(item)
+        self._close_round()
+        steps, self._waiting = self._waiting, []
         self._running = True
         self._directory.health.begin_operation()
         self._executor.submit(
@@ -291,7 +319,7 @@ class DirectoryWriter:
             elif isinstance(step, _Work):
                 self._directory.health.begin_operation()
                 try:
-                    step.log.files.check()
+                    step.log.check()
                     step.result = step.action()
                 except StorageError as error:
                     step.error = error
@@ -314,14 +342,14 @@ class DirectoryWriter:
         histories: dict[Log, EpochHistory] = {}
         for log, step in beginning.items():
             try:
-                log.files.check()
+                log.check()
                 end = log.written_end_offset
                 if step.at_offset is not None and end != step.at_offset:
                     raise MalformedAppendError(
                         f"leader epoch {step.epoch} begins at offset {step.at_offset}, "
                         f"but the log ends at {end}"
                     )
-                histories[log] = log.files.epochs_with(step.epoch)
+                histories[log] = log.epochs_with(step.epoch)
             except StorageError as error:
                 step.error = error
         self._directory.health.begin_operation()
@@ -335,29 +363,36 @@ class DirectoryWriter:
             beginning[log].result = history.entries[-1].start_offset
 
     def _execute_round(self, rounds: list[_LogRound], failed: dict[Log, StorageError]) -> None:
+        written, syncs = [], []
         for part in rounds:
             log = part.log
             part.error = failed.get(log)
-            if part.error is not None:
-                continue
-            generation = log.files.generation
-            part.current = [one for one in part.appends if one.staged.generation == generation]
-            self._directory.health.begin_operation()
-            try:
-                part.written, part.error = log.writer.write([one.staged for one in part.current])
-            except StorageError as error:
-                part.error = error
-        self._notify_written(rounds)
-        began = self._timer()
-        unsynced = [
-            part
-            for part in rounds
-            if part.written and part.log.must_sync(part.log.written_end_offset)
-        ]
-        self._directory.run_all([partial(self._sync, part) for part in unsynced])
-        failed.update((part.log, part.error) for part in rounds if part.error is not None)
-        if any(part.written for part in unsynced):
+            if part.error is None:
+                self._directory.health.begin_operation()
+                self._write(part)
+            if part.written and log in self._listeners:
+                written.append((log, log.generation, log.written_end_offset))
+            if part.written and log.must_sync(log.written_end_offset):
+                syncs.append(partial(self._sync, part))
+        if written:  # A leader pushes the records to its followers during the sync.
+            self._executor.post(partial(self._call_listeners, written))
+        if syncs:
+            began = self._timer()
+            self._directory.run_all(syncs)
             self._flush_seconds.append(self._timer() - began)
+        for part in rounds:
+            if part.error is not None:
+                failed[part.log] = part.error
+
+    def _write(self, part: _LogRound) -> None:
+        log, appends = part.log, part.appends
+        while appends and appends[0].generation != log.generation:
+            appends = appends[1:]
+            part.stale += 1
+        try:
+            part.written, part.error = log.writer.write(appends)
+        except StorageError as error:
+            part.error = error
 
     def _sync(self, part: _LogRound) -> None:
         self._directory.health.begin_operation()
@@ -366,22 +401,11 @@ class DirectoryWriter:
         except StorageError as error:
             part.written, part.error = 0, error
 
-    def _notify_written(self, rounds: list[_LogRound]) -> None:
-        """Report the new written end offsets to the event loop before the sync, so that a leader
-        can push the records to its followers during the sync."""
-        written = [
-            (part.log, part.log.files.generation, part.log.written_end_offset)
-            for part in rounds
-            if part.written and part.log in self._listeners
-        ]
-        if written:
-            self._executor.post(lambda: self._call_listeners(written))
-
     def _call_listeners(self, written: list[tuple[Log, int, int]]) -> None:
         for log, generation, written_end in written:
             listener = self._listeners.get(log)
             # A different generation means that the log was truncated after this write.
-            if listener is not None and log.files.generation == generation:
+            if listener is not None and log.generation == generation:
                 listener(written_end)
 
     def _finish(self, steps: list[_Step], error: BaseException | None) -> None:
@@ -391,22 +415,24 @@ class DirectoryWriter:
         # An unexpected exception is a bug, so no callback may report success.
         if error is not None:
             _fail_all(steps, self._directory.health.fail("writing", error))
-        calls: list[Callable[[], None]] = []
         for step in steps:
             if isinstance(step, dict):
                 for part in step.values():
-                    calls.extend(self._settle(part))
+                    self._settle(part)
             else:
                 self._job_done(step.log)
-                calls.append(_call_job(step))
         self._report_flushes()
         self._start()
-        for call in calls:
-            call()
-        if not self._running and not self._waiting:
-            callbacks, self._idle_callbacks = self._idle_callbacks, []
-            for callback in callbacks:
-                callback()
+        if self._unsynced:
+            self._soon(self._commit)
+        for step in steps:
+            if isinstance(step, dict):
+                for part in step.values():
+                    _complete(part)
+            else:
+                step.done(step.result, step.error)
+        if self._idle_callbacks:
+            self._tell_if_idle()
 
     def _job_done(self, log: Log) -> None:
         left = self._jobs[log] - 1
@@ -415,33 +441,18 @@ class DirectoryWriter:
         else:
             del self._jobs[log]
 
-    def _settle(self, part: _LogRound) -> list[Callable[[], None]]:
-        log, error = part.log, part.error
-        done = part.current[: part.written]
-        if part.current:
-            log.settle(len(done), error)
-        reason = error or StorageError("the log was truncated before the append was written")
-        fine = {id(append) for append in done}
-        calls = [
-            self._call_append(append, None if id(append) in fine else reason)
-            for append in part.appends
-        ]
-        if error is not None:
-            calls += [self._call_append(append, error) for append in self._withdraw(log)]
-        return calls
-
-    def _withdraw(self, log: Log) -> list[_Append]:
-        """Remove and return the queued appends of a log, which were staged after a failed
-        append."""
-        gone = [item for item in self._waiting if isinstance(item, _Append) and item.log is log]
-        taken = {id(item) for item in gone}
-        self._waiting = [item for item in self._waiting if id(item) not in taken]
-        return gone
-
-    def _call_append(self, append: _Append, error: StorageError | None) -> Callable[[], None]:
-        self._waiting_bytes -= append.staged.size_bytes
-        synced_end = append.log.synced_end_offset
-        return lambda: append.done(synced_end, error)
+    def _settle(self, part: _LogRound) -> None:
+        """Update the log. After an error, the appends that were staged later fail too."""
+        log = part.log
+        log.settle(part.written, part.error)
+        part.synced_end_offset = log.synced_end_offset
+        if part.error is not None:
+            for step in (*self._waiting, self._round, self._unsynced):
+                if isinstance(step, dict) and (later := step.pop(log, None)) is not None:
+                    part.appends += later.appends
+                    part.callbacks += later.callbacks
+        for append in part.appends:
+            self._waiting_bytes -= append.size_bytes
 
     def _report_flushes(self) -> None:
         seconds, self._flush_seconds = self._flush_seconds, []
@@ -450,14 +461,21 @@ class DirectoryWriter:
                 self._observe_flush(one)
 
 
+def _complete(part: _LogRound) -> None:
+    """Call the callbacks of a round's appends, in order."""
+    for number, done in enumerate(part.callbacks, -part.stale):
+        error = None
+        if not 0 <= number < part.written:
+            error = part.error or StorageError(
+                "the log was truncated before the append was written"
+            )
+        done(part.synced_end_offset, error)
+
+
 def _fail_all(steps: list[_Step], failure: StorageError) -> None:
     for step in steps:
         if isinstance(step, dict):
             for part in step.values():
-                part.written, part.error, part.current = 0, failure, part.appends
+                part.written, part.error = 0, failure
         else:
             step.result, step.error = None, failure
-
-
-def _call_job(job: _Work | _Begin) -> Callable[[], None]:
-    return lambda: job.done(job.result, job.error)

@@ -342,7 +342,7 @@ class Invariants:
                 table = ProducerTable()
                 for header in scan.headers:
                     table.apply(header)
-                end, written = log.files.written_state()
+                end, written = log.written_state()
                 if end == (scan.batches[-1].next_offset if scan.batches else log.start_offset):
                     compared += len(table)
                     if not _agree(table, written, log.start_offset):

@@ -54,8 +54,8 @@ class LogScan:
 
     def take(self, disk: MemoryFiles, log: Any) -> list[StoredBatch]:
         """Return the batches that were written since the previous call."""
-        if log.files.generation != self.generation or log.written_end_offset < self._end_offset:
-            self.__init__(generation=log.files.generation)  # type: ignore[misc]
+        if log.generation != self.generation or log.written_end_offset < self._end_offset:
+            self.__init__(generation=log.generation)  # type: ignore[misc]
         if log.written_end_offset == self._end_offset:
             return []
         begin = len(self.batches)

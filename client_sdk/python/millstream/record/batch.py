@@ -39,9 +39,12 @@ SEQUENCE_MODULUS = 1 << 31
 _HEADER = struct.Struct("<BIBQBQBIBQBIBIBIBIBqBqBQBIBI")
 _BROKER = struct.Struct("<BIBQBQBIBQBI")
 _PRODUCER = struct.Struct("<BIBIBIBqBqBQBIBI")
-_REPLICA = struct.Struct("<BIBQ")
+_HEADER_CRC = struct.Struct("<BI")
+_SYNCED_END = struct.Struct("<BQ")
 _TAGS = (0x0D, 0x11, 0x19, 0x25, 0x29, 0x35, 0x3D, 0x45, 0x4D, 0x51, 0x59, 0x61, 0x6D, 0x75)
 _CRC_FIELD = slice(BROKER_BYTES - 4, BROKER_BYTES)
+# Creates a named tuple without running its constructor, which is written in Python.
+_named = tuple.__new__
 assert _HEADER.size == HEADER_BYTES
 assert _BROKER.size == BROKER_BYTES
 
@@ -134,7 +137,7 @@ def parse_header(data: bytes | memoryview, start: int = 0, end: int | None = Non
         raise CorruptBatchError(f"payload length: {error}") from None
     if payload + length != end:
         raise CorruptBatchError(f"payload of {length} bytes does not end with the batch")
-    return BatchHeader._make((*values, payload - start, end - start))
+    return _named(BatchHeader, (*values, payload - start, end - start))
 
 
 def verify_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
@@ -209,14 +212,14 @@ def broker_head(
         0x0D, 0, 0x11, synced_end_offset, 0x19, base_offset, 0x25, leader_epoch,
         0x29, append_timestamp_ms, 0x35, crc,
     )[5:]  # fmt: skip
-    return b"\x0d" + struct.pack("<I", google_crc32c.value(body)) + body
+    return _HEADER_CRC.pack(0x0D, google_crc32c.value(body)) + body
 
 
 def replica_head(batch: bytes | memoryview, synced_end_offset: int) -> bytes:
     """The first 42 bytes of a leader's batch as a follower stores it; only the replica's fields
     differ."""
-    body = b"\x11" + synced_end_offset.to_bytes(8, "little") + bytes(batch[14:BROKER_BYTES])
-    return b"\x0d" + struct.pack("<I", google_crc32c.value(body)) + body
+    body = _SYNCED_END.pack(0x11, synced_end_offset) + batch[14:BROKER_BYTES]
+    return _HEADER_CRC.pack(0x0D, google_crc32c.value(body)) + body
 
 
 def broker_fields_are_zero(header: BatchHeader) -> bool:
@@ -255,7 +258,7 @@ def read_frame(data: bytes | memoryview, start: int, end: int) -> Frame:
         raise CorruptBatchError(f"batch length: {error}") from None
     if batch_start + length > end:
         raise CorruptBatchError("batch is truncated")
-    return Frame(start, batch_start, batch_start + length)
+    return _named(Frame, (start, batch_start, batch_start + length))
 
 
 def iterate_frames(

@@ -138,6 +138,7 @@ class FollowerPosition(_message.Message):
     BEGIN_FIELD_NUMBER: _builtins.int
     LEAVE_FIELD_NUMBER: _builtins.int
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    UNREAD_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
@@ -152,6 +153,10 @@ class FollowerPosition(_message.Message):
     """True to stop replicating the partition."""
     log_start_offset: _builtins.int
     """The follower's log start offset. The follower has deleted all earlier records."""
+    unread: _builtins.bool
+    """True if no client has read the partition from the follower in this leader epoch. The leader may then delay a new high watermark
+    until it pushes the next records.
+    """
     @_builtins.property
     def begin(self) -> Global___FollowerBegin:
         """Set to start replicating, or to restart after a rejected push. The leader checks the logs for divergence, and then pushes from
@@ -169,10 +174,11 @@ class FollowerPosition(_message.Message):
         begin: Global___FollowerBegin | None = ...,
         leave: _builtins.bool = ...,
         log_start_offset: _builtins.int | None = ...,
+        unread: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "begin", b"begin", "log_start_offset", b"log_start_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "begin", b"begin", "end_offset", b"end_offset", "leader_epoch", b"leader_epoch", "leave", b"leave", "log_start_offset", b"log_start_offset", "partition", b"partition", "synced_end_offset", b"synced_end_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "begin", b"begin", "end_offset", b"end_offset", "leader_epoch", b"leader_epoch", "leave", b"leave", "log_start_offset", b"log_start_offset", "partition", b"partition", "synced_end_offset", b"synced_end_offset", "topic_id", b"topic_id", "unread", b"unread"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__log_start_offset: _TypeAlias = _typing.Literal["log_start_offset"]  # noqa: Y015
     _WhichOneofArgType__log_start_offset: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset"]  # noqa: Y015

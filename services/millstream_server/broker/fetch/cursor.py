@@ -8,7 +8,7 @@ from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_hea
 from millstream_server.broker.replicas.push_queue import PushedPartition
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run
+from millstream_server.broker.replicas.runs import Run, recent_run
 
 
 class CursorOwner(Protocol):
@@ -72,6 +72,17 @@ class Cursor(PushedPartition):
         """The offset of the next read."""
         return self.offset
 
+    def read_newest(self, bytes_max: int) -> Run | None:
+        """See ``PushedPartition``."""
+        replica = self.replica
+        end_offset = self._reader.end_offset(replica)
+        if end_offset > self.stop_offset or replica.settings.was_retyped:
+            return None
+        run = recent_run(replica.log, self.offset, bytes_max, end_offset)
+        return (
+            run if run is not None and run.next_offset == end_offset and not run.has_kafka else None
+        )
+
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read batches, and convert those of Kafka producers. Any thread."""
         reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
@@ -111,7 +122,7 @@ class Cursor(PushedPartition):
     def _header(self, log_append_time: bool, cost_bytes: int = 0) -> bytes:
         """Encode an entry's header. ``cost_bytes`` is the credit that its batches cost."""
         state = self.replica.state
-        nearest = None if self.pushed else self.nearest_replica_id
+        nearest, self.nearest_replica_id = self.nearest_replica_id, None
         high_watermark, log_start_offset = self.tell_progress()
         return progress_header(
             *self.key,

@@ -1,15 +1,8 @@
-"""One `Fetch` stream. The client sends positions and credit, and receives framed batches.
-
-One task reads the client's requests, and the call's own task writes the responses. At most one
-write to gRPC is in progress at a time.
-"""
+"""One `Fetch` stream. The client sends positions and credit, and receives framed batches."""
 
 import asyncio
-import contextlib
 
-import grpc
-
-from millstream.transport.client_tasks import start_subtask
+from millstream.transport.client_tasks import current_share
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.fetch.cursor import Cursor
@@ -20,85 +13,59 @@ from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushQueue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.rows import Stream
 
 
 class FetchStream:
     """The state of one stream. Everything runs on the event loop."""
 
-    def __init__(self, replicas: Replicas, peer: str) -> None:
+    def __init__(self, replicas: Replicas, stream: Stream) -> None:
         self._replicas = replicas
         self._context = replicas.context
         self._config = replicas.context.config
-        self.peer = peer
+        self._stream = stream
+        self._outlet = Outlet(stream, self._context.soon, self._next_message, current_share())
         # Cold reads are throttled, so that they do not delay the delivery of new records.
         self._pushes: PushQueue[Cursor] = PushQueue(
             self._context, replicas.reader, self._config.fetch_message_bytes, throttled=True
         )
-        self._wake = self._pushes.wake
+        self._pushes.wake = self._outlet.wake
         self._cursors: dict[tuple[bytes, int], Cursor] = {}
         # Error entries, which need no credit.
         self._notices: list[tuple[bytes, ...]] = []
-        self._taken = asyncio.Event()
+        # The cursors whose partitions have changed since the last message.
+        self._moved: dict[Cursor, None] = {}
         self._settings: pb.FetchSettings | None = None
         self._held_since_ms: int | None = None
-        self._half_closed = False
+        self._hold_timer: asyncio.TimerHandle | None = None
         self._progress: PendingProgress[Cursor] = PendingProgress(
-            self._context.call_later, self._wake.set
+            self._context.call_later, self._config.watermark_push_ms, self._outlet.wake
         )
 
     # The client's side
 
-    async def run(self, stream: Stream) -> None:
+    async def run(self) -> None:
         """Serve the stream until the client closes it. Raises ServiceError."""
-        reading = start_subtask(self._read_requests(stream))
-        reading.add_done_callback(lambda _: self._wake.set())
+        outlet = self._outlet
         try:
-            while True:
-                if reading.done() and not self._half_closed:
-                    reading.result()  # Raise the error that stopped the reading task.
-                message = self._next_message()
-                if message is not None:
-                    await stream.write(message)
-                    self._taken.set()
-                    continue
-                if self._half_closed and self._finished():
-                    return
-                await self._sleep()
+            async with outlet.open():
+                while await self._stream.read_each(self._handle):
+                    await outlet.until(lambda: not self._notices)
+                await outlet.until(self._finished)
         finally:
-            reading.cancel()
             self._close()
-            with contextlib.suppress(BaseException):
-                await reading
-
-    async def _read_requests(self, stream: Stream) -> None:
-        while True:
-            request = await stream.read()
-            if request is grpc.aio.EOF:
-                self._half_closed = True
-                return
-            self.handle(request)
-            while len(self._notices) >= self._config.fetch_positions_max:
-                self._taken.clear()
-                await self._taken.wait()
 
     def _finished(self) -> bool:
         """Return True if nothing more can be pushed, given that no more requests will arrive."""
-        waiting = [cursor for cursor in self._cursors.values() if not cursor.at_stop]
+        if self._notices or self._moved:
+            return False
+        waiting = any(not cursor.at_stop for cursor in self._cursors.values())
         return not waiting or self._pushes.credit.bytes_left <= 0
 
-    async def _sleep(self) -> None:
-        if self._held_since_ms is None:
-            await self._wake.wait()
-        else:
-            left_ms = self._held_until_ms() - self._context.clock.monotonic_ms()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(max(0.001, left_ms / 1000)):
-                    await self._wake.wait()
-        self._wake.clear()
-
-    def handle(self, request: pb.FetchRequest) -> None:
-        """Apply a request of the client. Raises ServiceError INVALID_REQUEST."""
+    def _handle(self, request: pb.FetchRequest) -> bool:
+        """Apply a request of the client. Returns True if the next one must wait, because too many
+        errors have not been sent yet."""
         if self._settings is None:
             self._take_settings(request.settings)
         for removal in request.removals:
@@ -107,6 +74,7 @@ class FetchStream:
             self._place(position)
         if request.credit_bytes:
             self._pushes.grant(request.credit_bytes)
+        return len(self._notices) >= self._config.fetch_positions_max
 
     def _take_settings(self, settings: pb.FetchSettings) -> None:
         self._settings = settings
@@ -145,7 +113,6 @@ class FetchStream:
         if cursor is not None:
             cursor.replica.readers.pop(cursor, None)
             self._pushes.remove(cursor)
-            self._progress.sent(cursor)
 
     def _send_error(self, key: tuple[bytes, int], token: int, error: ServiceError) -> None:
         self._context.counters.errors["fetch", error.reason] += 1
@@ -162,19 +129,14 @@ class FetchStream:
             truncated_offset=error.offset if isinstance(error, TruncatedLog) else None,
         )
         self._notices.append(encode_entry(header))
-        self._wake.set()
+        self._outlet.wake()
 
     # The partitions' side
 
     def notify(self, cursor: Cursor) -> None:
         """The partition's high watermark or log start moved."""
-        if cursor.closed:
-            return
-        self._pushes.offer(cursor)
-        if cursor.progress_unknown:
-            # Send the first update at once. It confirms to the client that the position is served.
-            delay_s = self._config.watermark_push_ms / 1000 if cursor.pushed else 0.0
-            self._progress.note(cursor, delay_s)
+        self._moved[cursor] = None
+        self._outlet.wake()
 
     def fail(self, cursor: Cursor, error: ServiceError) -> None:
         """Remove a cursor whose partition can no longer be read, and send the error."""
@@ -186,18 +148,28 @@ class FetchStream:
 
     def _next_message(self) -> bytes | None:
         entries, self._notices = self._notices, []
-        if not self._hold_back():
-            for cursor, run in self._pushes.take():
+        moved, self._moved = self._moved, {}
+        pushes, settings = self._pushes, self._settings
+        for cursor in moved:
+            pushes.offer(cursor, wake=False)
+        if settings is None or settings.min_bytes <= 1 or not self._hold_back(settings):
+            for cursor, run in pushes.take():
                 entries.append(cursor.advance(run))
-                self._progress.sent(cursor)
+            if pushes.ready:
+                pushes.wake()
+        for cursor in moved:
+            if cursor.progress_unknown and not cursor.closed:
+                if cursor.pushed:
+                    self._progress.note(cursor)
+                else:  # The first update confirms to the client that the position is served.
+                    entries.append(cursor.progress())
         if self._progress.due:
             entries += [cursor.progress() for cursor in self._progress.take()]
         return join_entries(entries) if entries else None
 
-    def _hold_back(self) -> bool:
+    def _hold_back(self, settings: pb.FetchSettings) -> bool:
         """Return True while `min_bytes` is not reached and `max_wait_ms` has not passed."""
-        settings = self._settings
-        if settings is None or settings.min_bytes <= 1 or not self._pushes.ready:
+        if not self._pushes.ready:
             self._held_since_ms = None
             return False
         wanted = min(settings.min_bytes, max(self._pushes.credit.bytes_left, 1))
@@ -209,18 +181,23 @@ class FetchStream:
         now_ms = self._context.clock.monotonic_ms()
         if self._held_since_ms is None:
             self._held_since_ms = now_ms
-        if readable < wanted and now_ms < self._held_until_ms():
-            return True
-        self._held_since_ms = None
-        return False
+        wait_ms = min(settings.max_wait_ms, self._config.fetch_wait_ms_max)
+        left_ms = self._held_since_ms + wait_ms - now_ms
+        if readable >= wanted or left_ms <= 0:
+            self._held_since_ms = None
+            return False
+        if self._hold_timer is None:
+            self._hold_timer = self._context.call_later(left_ms / 1000, self._hold_elapsed)
+        return True
 
-    def _held_until_ms(self) -> int:
-        assert self._settings is not None
-        assert self._held_since_ms is not None
-        return self._held_since_ms + min(self._settings.max_wait_ms, self._config.fetch_wait_ms_max)
+    def _hold_elapsed(self) -> None:
+        self._hold_timer = None
+        self._outlet.wake()
 
     def _close(self) -> None:
         for key in list(self._cursors):
             self._remove(key)
         self._progress.close()
         self._pushes.close()
+        if self._hold_timer is not None:
+            self._hold_timer.cancel()

@@ -9,6 +9,7 @@ header's bytes followed by the file's::
 """
 
 from collections.abc import Sequence
+from itertools import chain
 
 from millstream.record.wire import RawFetchedPartition, encode_varint
 
@@ -22,7 +23,7 @@ def encode_entry(header: bytes, frames: bytes = b"") -> tuple[bytes, ...]:
 
 def join_entries(entries: Sequence[tuple[bytes, ...]]) -> bytes:
     """The serialised ``FetchResponse`` that holds the entries."""
-    return b"".join([piece for entry in entries for piece in entry])
+    return b"".join(chain.from_iterable(entries))
 
 
 def progress_header(

@@ -400,7 +400,10 @@ class Reconciler:
             _log.info("no longer the leader of a partition", topic=own.topic, partition=own.number)
         try:
             # Consumers that read from the former leader should look for the nearest replica again.
-            (replica.check_readable if led else partial(replica.check_fetchable, None))()
+            if led:
+                replica.check_readable()
+            elif replica.readers:
+                replica.check_fetchable(None)
         except ServiceError as error:
             replica.lose_readers(error)
 

@@ -5,6 +5,7 @@ validate are validated on a thread. Later appends to the same partition then que
 which preserves their order (invariant 20, offsets).
 """
 
+from collections.abc import Sequence
 from functools import partial
 
 from millstream.record import CODEC_NUMBERS
@@ -49,6 +50,7 @@ class Appender:
         self._context = replicas.context
         self.config = self._context.config
         self.counters = self._context.counters
+        self.soon = self._context.soon
         self.budget = ByteBudget(self.config.inflight_bytes_max, "broker")
         self._closed = False
 
@@ -87,7 +89,8 @@ class Appender:
         replica.checking += 1
         batches, now_ms = append.batches, self._context.clock.wall_ms()
 
-        def job() -> list[IncomingBatch]:
+        def job() -> Sequence[IncomingBatch]:
+            checked: Sequence[IncomingBatch]
             if append.from_kafka:
                 checked = kafka_intake.checked(batches, record_bytes_max, codec)
             else:
@@ -149,7 +152,7 @@ class Appender:
         self,
         replica: Replica,
         append: Append,
-        batches: list[IncomingBatch] | None,
+        batches: Sequence[IncomingBatch] | None,
         error: BaseException | None,
     ) -> None:
         replica.checking -= 1

@@ -1,24 +1,25 @@
 """Serves one `Produce` stream: reads requests with batches, and sends their results.
 
-The call's own task reads the requests, and a second task writes the results. A request becomes one
-append per partition. All results of one event loop iteration are sent in one message. The bytes of
+A request becomes one append per partition, within the callback that received it. All results of one
+event loop iteration are sent in one message. The bytes of
 in-flight requests are limited per connection and per broker, and requests above a limit are
 rejected (invariant 40, bounded resources).
 """
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import Any
 
-import grpc
+from msgspec import Struct
 
-from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
 from millstream_server.broker.replicas.appends import Append
+from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
 from millstream_server.runtime.rpc.rows import Stream
 
@@ -27,123 +28,101 @@ _ACKS = frozenset(pb.Acks.values())
 _BUDGET_RETRY_S = 0.05
 
 
-class _Pending:
-    """A request with partitions that have no result yet. It holds its bytes in the budgets."""
+class _Pending(Struct):
+    """A request with partitions that have no result yet."""
 
-    __slots__ = ("correlation_id", "left", "received_at_s", "silent", "size")
-
-    def __init__(
-        self, correlation_id: int, size: int, left: int, silent: bool, received_at_s: float
-    ) -> None:
-        self.correlation_id = correlation_id
-        self.size = size
-        self.left = left
-        self.silent = silent
-        self.received_at_s = received_at_s
+    correlation_id: int
+    left: int
+    # True if the producer wants no results (acks=0).
+    silent: bool
+    # The bytes that the request holds in the budgets.
+    size: int = 0
 
 
 class ProduceStream:
     """The state of one stream. Everything runs on the event loop."""
 
-    def __init__(self, appender: Appender, peer: str, *, from_node: bool) -> None:
+    def __init__(self, appender: Appender, stream: Stream, *, from_node: bool) -> None:
         """``from_node`` is True if the caller is a node of the cluster."""
         self._appender = appender
+        self._stream = stream
         self._from_node = from_node
         self._config = appender.config
         self._counters = appender.counters
-        self.peer = peer
         self._budget = ByteBudget(
             self._config.inflight_bytes_connection_max, "connection", appender.budget
         )
-        self._results: list[pb.ProduceResult] = []
+        self._outlet = Outlet(stream, appender.soon, self._next_message)
+        # The next message, the number of results in it, and the time of its first result.
+        self._response = pb.ProduceResponse()
+        self._unsent = 0
         self._first_result_s = 0.0
-        self._wake = asyncio.Event()
-        self._taken = asyncio.Event()
         self._unanswered = 0
-        self._writing = False
-        self._closed = False
-        self._loop = asyncio.get_running_loop()
+        # A request with acks=0 that waits for the budget, with its size.
+        self._held: tuple[int, Any] | None = None
+        self._time = asyncio.get_running_loop().time
 
-    async def run(self, stream: Stream) -> None:
+    async def run(self) -> None:
         """Serve until the client ends the stream. Raises ServiceError INVALID_REQUEST."""
-        writing = start_subtask(self._write_results(stream))
-        broken: ServiceError | None = None
-        try:
+        async with self._outlet.open():
             try:
-                await self._read_requests(stream)
-            except ServiceError as error:
-                broken = error
-            # gRPC never ends a stream whose handler returns in the middle of a write.
-            while self._unanswered or self._results or self._writing:
-                self._taken.clear()
-                await self._taken.wait()
-            if broken is not None:
-                raise broken
-        finally:
-            self._closed = True
-            writing.cancel()
-            with contextlib.suppress(BaseException):
-                await writing
+                while await self._stream.read_each(self._take):
+                    await self._wait_for_capacity()
+            except ServiceError:
+                await self._outlet.until(self._is_answered)
+                raise
+            await self._outlet.until(self._is_answered)
 
-    async def _read_requests(self, stream: Stream) -> None:
-        while True:
-            received = await stream.read()
-            if received is grpc.aio.EOF:
-                return
-            size, request = received
-            if request.acks == pb.ACKS_NONE:
-                await self._wait_for_budget(size)
-            self.handle(size, request)
-            while (
-                len(self._results) >= self._config.unsent_results_max
-                or not self._budget.may_pipeline
-            ):
-                self._taken.clear()
-                await self._taken.wait()
+    def _is_answered(self) -> bool:
+        return not (self._unanswered or self._unsent)
 
-    async def _wait_for_budget(self, size: int) -> None:
-        """Wait for the budget. With acks=0, a producer would never see a THROTTLED error."""
-        while not self._budget.has_room(size):
+    def _has_capacity(self) -> bool:
+        return self._unsent < self._config.unsent_results_max and self._budget.may_pipeline
+
+    async def _wait_for_capacity(self) -> None:
+        while (held := self._held) is not None:
+            # Other streams release the broker's budget too, and they do not wake this one.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_BUDGET_RETRY_S):
-                    self._taken.clear()
-                    await self._taken.wait()
+                    await self._outlet.until(partial(self._budget.has_room, held[0]))
+            self._held = None
+            self._take(held)
+        await self._outlet.until(self._has_capacity)
 
-    def handle(self, size: int, request: Any) -> None:
-        """Process one ``RawProduceRequest`` of ``size`` bytes."""
-        now_s = self._loop.time()
-        silent = request.acks == pb.ACKS_NONE
-        pending = _Pending(request.correlation_id, 0, len(request.partitions), silent, now_s)
+    def _take(self, sized_request: tuple[int, Any]) -> bool:
+        """Process a ``RawProduceRequest``. Returns True if the next one must wait."""
+        size, request = sized_request
+        acks, entries, now_s = request.acks, request.partitions, self._time()
+        pending = _Pending(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
         if not pending.left:
-            return
+            return False
+        # With acks=0, a producer would never see a THROTTLED error.
+        if pending.silent and not self._budget.has_room(size):
+            self._held = sized_request
+            return True
         self._unanswered += 1
+        rejection = None
         try:
-            self._admit(size, request)
+            self._admit(size, request, acks)
             pending.size = size
         except ServiceError as error:
-            for entry in request.partitions:
-                self._complete(pending, entry.topic_id, entry.partition, error, None)
-            return
-        seen = set()
-        for entry in request.partitions:
-            key = (entry.topic_id, entry.partition)
-            if key in seen:
-                twice = ServiceError(
-                    Reason.INVALID_REQUEST, "partitions: the partition appears twice"
-                )
-                self._complete(pending, *key, twice, None)
-                continue
+            rejection = error
+        done, seen = partial(self._complete, pending), set()
+        for entry in entries:
+            topic_id, partition = key = entry.topic_id, entry.partition
+            epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
+            append = Append(
+                topic_id, partition, entry.batches, acks, request.timeout_ms, now_s, done, epoch,
+                self._from_node,
+            )  # fmt: skip
+            if (failure := rejection or _fault_of(entry, twice=key in seen)) is None:
+                self._appender.submit(append)
+            else:
+                done(append, failure)
             seen.add(key)
-            try:
-                check_conditions(entry)
-                if sentence := unknown_field_at_top(entry):
-                    raise ServiceError(Reason.UNSUPPORTED, sentence)
-            except ServiceError as error:
-                self._complete(pending, *key, error, None)
-                continue
-            self._submit(pending, request, entry)
+        return not self._has_capacity()
 
-    def _admit(self, size: int, request: Any) -> None:
+    def _admit(self, size: int, request: Any, acks: int) -> None:
         if size > self._config.request_bytes_max:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
@@ -152,112 +131,69 @@ class ProduceStream:
             )
         if sentence := unknown_field_at_top(request):
             raise ServiceError(Reason.UNSUPPORTED, sentence)
-        if request.acks not in _ACKS:
-            raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {request.acks}")
+        if acks not in _ACKS:
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {acks}")
         self._appender.check_open()
         self._budget.take(size, self._config.throttle_retry_ms)
 
-    def _submit(self, pending: _Pending, request: Any, entry: Any) -> None:
-        def done(append: Append, error: ServiceError | None) -> None:
-            self._complete(pending, append.topic_id, append.partition, error, append)
-
-        self._appender.submit(
-            Append(
-                entry.topic_id,
-                entry.partition,
-                entry.batches,
-                acks=request.acks,
-                timeout_ms=request.timeout_ms,
-                received_at_s=pending.received_at_s,
-                leader_epoch=entry.leader_epoch if entry.HasField("leader_epoch") else None,
-                done=done,
-                from_node=self._from_node,
-            )
-        )
-
-    def _complete(
-        self,
-        pending: _Pending,
-        topic_id: bytes,
-        partition: int,
-        error: ServiceError | None,
-        append: Append | None,
-    ) -> None:
-        pending.left -= 1
-        now_s = self._loop.time()
+    def _complete(self, pending: _Pending, append: Append, error: ServiceError | None) -> None:
+        now_s = self._time()
         if error is not None:
             self._counters.errors["produce", error.reason] += 1
             if error.reason == Reason.THROTTLED:
                 self._counters.throttle_ms += error.retry_after_ms
-        if not pending.silent and not self._closed:
-            if not self._results:
+        if not pending.silent:
+            if not self._unsent:
                 self._first_result_s = now_s
-                self._wake.set()
-            self._results.append(
-                self._result(pending.correlation_id, topic_id, partition, error, append)
-            )
+            self._unsent += 1
+            self._add_result(pending.correlation_id, append, error)
+        pending.left -= 1
         if not pending.left:
             self._unanswered -= 1
             if pending.size:
                 self._budget.give_back(pending.size)
-            self._counters.durations["produce"].observe(now_s - pending.received_at_s)
-            if self._closed or pending.silent:
-                self._taken.set()
+            self._counters.durations["produce"].observe(now_s - append.received_at_s)
+        self._outlet.wake()
 
-    def _result(
-        self,
-        correlation_id: int,
-        topic_id: bytes,
-        partition: int,
-        error: ServiceError | None,
-        append: Append | None,
-    ) -> pb.ProduceResult:
+    def _add_result(self, correlation_id: int, append: Append, error: ServiceError | None) -> None:
+        result = self._response.results.add()
+        result.correlation_id = correlation_id
+        result.topic_id = append.topic_id
+        result.partition = append.partition
         if error is not None:
-            return pb.ProduceResult(
-                correlation_id=correlation_id,
-                topic_id=topic_id,
-                partition=partition,
-                error=error.reason.number,
-                message=error.message,
-                leader_epoch=self._appender.newest_epoch(topic_id, partition),
-                retry_after_ms=error.retry_after_ms,
-                indeterminate=error.indeterminate,
-                retry=error.reason.retry,
-            )
-        assert append is not None
+            result.error = error.reason.number
+            result.message = error.message
+            result.leader_epoch = self._appender.newest_epoch(append.topic_id, append.partition)
+            result.retry_after_ms = error.retry_after_ms
+            result.indeterminate = error.indeterminate
+            result.retry = error.reason.retry
+            return
+        result.durability = append.durability
+        result.leader_epoch = append.acknowledged_epoch
         if append.base_offset is None:
-            return pb.ProduceResult(
-                correlation_id=correlation_id,
-                topic_id=topic_id,
-                partition=partition,
-                error=Reason.DUPLICATE_SEQUENCE.number,
-                message="the batches are duplicates whose original offsets are no longer known",
-                durability=append.durability,
-                leader_epoch=append.acknowledged_epoch,
-                retry=Reason.DUPLICATE_SEQUENCE.retry,
-            )
-        return pb.ProduceResult(
-            correlation_id=correlation_id,
-            topic_id=topic_id,
-            partition=partition,
-            base_offset=append.base_offset,
-            append_timestamp_ms=append.append_timestamp_ms,
-            log_start_offset=append.log_start_offset,
-            durability=append.durability,
-            leader_epoch=append.acknowledged_epoch,
-        )
+            result.error = Reason.DUPLICATE_SEQUENCE.number
+            result.message = "the batches are duplicates whose original offsets are no longer known"
+            result.retry = Reason.DUPLICATE_SEQUENCE.retry
+        else:
+            result.base_offset = append.base_offset
+            result.append_timestamp_ms = append.append_timestamp_ms
+            result.log_start_offset = append.log_start_offset
 
-    async def _write_results(self, stream: Stream) -> None:
-        respond = self._counters.stages["respond"]
-        while True:
-            await self._wake.wait()
-            self._wake.clear()
-            if not self._results:
-                continue
-            results, self._results = self._results, []
-            since_s = self._first_result_s
-            self._writing = True
-            await stream.write(pb.ProduceResponse(results=results))
-            self._writing = False
-            respond.observe(self._loop.time() - since_s)
-            self._taken.set()
+    def _next_message(self) -> pb.ProduceResponse | None:
+        if not self._unsent:
+            return None
+        response, self._response, self._unsent = self._response, pb.ProduceResponse(), 0
+        self._counters.stages["respond"].observe(self._time() - self._first_result_s)
+        return response
+
+
+def _fault_of(entry: Any, *, twice: bool) -> ServiceError | None:
+    """Return the reason to reject a partition's entry, or None."""
+    if twice:
+        return ServiceError(Reason.INVALID_REQUEST, "partitions: the partition appears twice")
+    try:
+        check_conditions(entry)
+    except ServiceError as error:
+        return error
+    sentence = unknown_field_at_top(entry)
+    return ServiceError(Reason.UNSUPPORTED, sentence) if sentence else None

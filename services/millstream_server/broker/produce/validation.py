@@ -24,6 +24,7 @@ from millstream.record import (
 )
 from millstream.record.batch import (
     ATTRIBUTE_CONTROL,
+    ATTRIBUTE_KAFKA,
     ATTRIBUTE_TRANSACTIONAL,
     CODEC_MASK,
     SEQUENCE_MODULUS,
@@ -62,7 +63,10 @@ def parse_batches(encoded: Sequence[bytes]) -> list[IncomingBatch]:
             Reason.INVALID_REQUEST, "batches: the request has no batch for the partition"
         )
     try:
-        return [IncomingBatch(data, parse_header(data)) for data in encoded]
+        batches = []
+        for data in encoded:
+            batches.append(IncomingBatch(data, parse_header(data)))  # noqa: PERF401 - one call less
+        return batches
     except NewerBatchError as error:
         raise ServiceError(Reason.UNSUPPORTED, str(error)) from None
     except CorruptBatchError as error:
@@ -78,8 +82,9 @@ def check_headers(
 ) -> None:
     """Check the headers. Raises ServiceError with the reason."""
     for _, header in batches:
-        _check_attributes(header, control_allowed)
-        if header.is_kafka != from_kafka:
+        if header.attributes:
+            _check_attributes(header, control_allowed)
+        if bool(header.attributes & ATTRIBUTE_KAFKA) != from_kafka:
             raise ServiceError(
                 Reason.UNSUPPORTED,
                 "attributes: batches in Kafka's format are accepted only on the Kafka port",
@@ -145,10 +150,10 @@ def _check_producer(header: BatchHeader, acks_all: bool) -> None:
 def any_slow_to_check(batches: Sequence[IncomingBatch]) -> bool:
     """Return True if a payload is compressed or has very many records, so that checking it could
     block the event loop for too long."""
-    return any(
-        header.attributes & CODEC_MASK or header.record_count > _RECORDS_CHECKED_AT_ONCE
-        for _, header in batches
-    )
+    for _, header in batches:
+        if header.attributes & CODEC_MASK or header.record_count > _RECORDS_CHECKED_AT_ONCE:
+            return True
+    return False
 
 
 def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> None:
@@ -174,21 +179,24 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
 
 def _check_columns(records: Any) -> None:
     """Run the checks that ``parse_records`` leaves to readers, which would fail on every read."""
-    if not (_ascend(records.key_ends) and _ascend(records.value_ends)):
-        raise CorruptRecordsError("end positions are not in ascending order")
-    for ends, nulls in (
-        (records.key_ends, records.null_keys),
-        (records.value_ends, records.null_values),
-    ):
-        if ends and nulls:
-            _check_nulls(ends, nulls)
-    headers = records.headers
-    if not headers.record_ends:
+    if key_ends := records.key_ends:
+        _check_ends(key_ends, records.null_keys)
+    if value_ends := records.value_ends:
+        _check_ends(value_ends, records.null_values)
+    if not records.HasField("headers"):
         return
+    headers = records.headers
     if not all(map(_ascend, (headers.record_ends, headers.name_ends, headers.value_ends))):
         raise CorruptRecordsError("end positions of headers are not in ascending order")
     if headers.null_values:
         _check_nulls(headers.value_ends, headers.null_values)
+
+
+def _check_ends(ends: bytes, nulls: bytes) -> None:
+    if len(ends) > 4 and not _ascend(ends):
+        raise CorruptRecordsError("end positions are not in ascending order")
+    if nulls:
+        _check_nulls(ends, nulls)
 
 
 def _ascend(column: bytes) -> bool:

@@ -59,7 +59,7 @@ class AppendExpiry:
 
     def check(self, replica: Appending) -> None:
         """Raise ServiceError if the replica is stalled, because a new append could only wait."""
-        if self._stalled.get(replica) is None:
+        if replica not in self._stalled:
             return
         if self._is_stalled(replica):
             raise ServiceError(Reason.NOT_LEADER, _WHY)

@@ -3,7 +3,8 @@
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
@@ -11,92 +12,57 @@ from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.producers import Verdict
 
 AppendDone = Callable[["Append", ServiceError | None], None]
+_ACKS_ALL = (pb.ACKS_ALL, pb.ACKS_UNSPECIFIED)
 
 
-class Append:
+class Append(Struct, eq=False):
     """One append to one partition. It holds the batches and, once ``done`` has been called without
     an error, the offsets that they were assigned."""
 
-    __slots__ = (
-        "acknowledged_epoch",
-        "acks_all",
-        "append_timestamp_ms",
-        "appended_at_s",
-        "base_offset",
-        "batches",
-        "deadline_ms",
-        "done",
-        "durability",
-        "encoded",
-        "forgotten",
-        "from_kafka",
-        "from_node",
-        "last_offset",
-        "leader_epoch",
-        "log_append_time",
-        "log_start_offset",
-        "partition",
-        "received_at_s",
-        "repeats",
-        "timeout_ms",
-        "topic_id",
-    )
+    topic_id: bytes
+    partition: int
+    encoded: Sequence[bytes]
+    acks: pb.Acks.ValueType
+    # Zero means the broker's default.
+    timeout_ms: int
+    # On the event loop's clock, for latency metrics.
+    received_at_s: float
+    # Called once, on the event loop, possibly before ``submit`` returns.
+    done: AppendDone
+    # None means that the epoch is not checked.
+    leader_epoch: int | None = None
+    # True if the caller is a node of the cluster. Only nodes may write to internal topics.
+    from_node: bool = False
+    # True if ``kafka_intake.wrap`` created the batches.
+    from_kafka: bool = False
 
-    def __init__(
-        self,
-        topic_id: bytes,
-        partition: int,
-        encoded: Sequence[bytes],
-        *,
-        acks: pb.Acks.ValueType,
-        timeout_ms: int,
-        received_at_s: float,
-        done: AppendDone,
-        leader_epoch: int | None = None,
-        from_node: bool = False,
-        from_kafka: bool = False,
-    ) -> None:
-        self.topic_id = topic_id
-        self.partition = partition
-        self.encoded = encoded
-        self.batches: list[IncomingBatch] = []
-        # True if every replica in the ISR must have the records.
-        self.acks_all = acks in (pb.ACKS_ALL, pb.ACKS_UNSPECIFIED)
-        # Zero means the broker's default.
-        self.timeout_ms = timeout_ms
-        # Times on the event loop's clock, for latency metrics.
-        self.received_at_s = received_at_s
-        self.appended_at_s = 0.0
-        # None means that the epoch is not checked.
-        self.leader_epoch = leader_epoch
-        # True if the caller is a node of the cluster. Only nodes may write to internal topics.
-        self.from_node = from_node
-        # True if ``kafka_intake.wrap`` created the batches.
-        self.from_kafka = from_kafka
-        # Called once, on the event loop, possibly before ``submit`` returns.
-        self.done = done
-        # The verdicts for batches that are duplicates.
-        self.repeats: Sequence[Verdict] = ()
-        # True if the first batch is a duplicate that is too old for its offset to be known.
-        self.forgotten = False
-        # None if the records are duplicates that are too old for their offset to be known.
-        self.base_offset: int | None = None
-        # The append is acknowledged when ``last_offset`` is, and fails at the monotonic deadline.
-        self.last_offset = -1
-        self.deadline_ms = 0
-        self.append_timestamp_ms = 0
-        self.log_start_offset = 0
-        # True if the timestamp of the records is their append time.
-        self.log_append_time = False
-        self.acknowledged_epoch = 0
-        self.durability: pb.Durability.ValueType = pb.DURABILITY_UNSPECIFIED
+    # The broker sets the remaining fields.
+    batches: Sequence[IncomingBatch] = ()
+    # True if every replica in the ISR must have the records.
+    acks_all: bool = True
+    appended_at_s: float = 0.0
+    # The verdicts for batches that are duplicates.
+    repeats: Sequence[Verdict] = ()
+    # True if the first batch is a duplicate that is too old for its offset to be known.
+    forgotten: bool = False
+    # None if the records are duplicates that are too old for their offset to be known.
+    base_offset: int | None = None
+    # The append is acknowledged when ``last_offset`` is, and fails at the monotonic deadline.
+    last_offset: int = -1
+    deadline_ms: int = 0
+    append_timestamp_ms: int = 0
+    log_start_offset: int = 0
+    # True if the timestamp of the records is their append time.
+    log_append_time: bool = False
+    acknowledged_epoch: int = 0
+    durability: pb.Durability.ValueType = pb.DURABILITY_UNSPECIFIED
+
+    def __post_init__(self) -> None:
+        self.acks_all = self.acks in _ACKS_ALL
 
 
-class Outcome(NamedTuple):
-    """The result of a pending append. ``failure`` is None if it was acknowledged."""
-
-    append: Append
-    failure: ServiceError | None
+#: A pending append with its failure, or with None if it was acknowledged.
+Outcome = tuple[Append, ServiceError | None]
 
 
 def _last_offset(append: Append) -> int:
@@ -129,16 +95,18 @@ class WaitingAppends:
     def acknowledge(self, high_watermark: int, own_end: int) -> list[Outcome]:
         """Remove and acknowledge the appends that these offsets cover."""
         outcomes: list[Outcome] = []
-        for waiting, end in ((self._for_all, high_watermark), (self._for_leader, own_end)):
-            while waiting and waiting[0].last_offset < end:
-                outcomes.append(Outcome(waiting.popleft(), None))
+        for_all, for_leader = self._for_all, self._for_leader
+        while for_all and for_all[0].last_offset < high_watermark:
+            outcomes.append((for_all.popleft(), None))
+        while for_leader and for_leader[0].last_offset < own_end:
+            outcomes.append((for_leader.popleft(), None))
         return outcomes
 
     def fail(self, failure: ServiceError, *, only_for_all: bool = False) -> list[Outcome]:
         """Fail all pending appends, or only those with ``acks=all``."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all,) if only_for_all else (self._for_all, self._for_leader):
-            outcomes += [Outcome(append, failure) for append in waiting]
+            outcomes += [(append, failure) for append in waiting]
             waiting.clear()
         return outcomes
 
@@ -147,7 +115,7 @@ class WaitingAppends:
         outcomes: list[Outcome] = []
         for waiting in (self._for_all, self._for_leader):
             while waiting and waiting[-1].last_offset >= end_offset:
-                outcomes.append(Outcome(waiting.pop(), failure))
+                outcomes.append((waiting.pop(), failure))
         return outcomes[::-1]
 
     def forget(self, append: Append) -> bool:
@@ -171,5 +139,5 @@ class WaitingAppends:
             failure = ServiceError(
                 Reason.TIMED_OUT, "the append was not acknowledged in time", indeterminate=True
             )
-            outcomes += [Outcome(append, failure) for append in late]
+            outcomes += [(append, failure) for append in late]
         return outcomes

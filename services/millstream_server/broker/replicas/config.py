@@ -59,6 +59,9 @@ class BrokerConfig(Struct, frozen=True):
     fetch_wait_ms_max: int = 60_000
     # High watermark updates without records are pushed together, with at most this delay.
     watermark_push_ms: int = 5
+    # The same delay for a follower from which no client reads. Most updates then need no message of
+    # their own, because the next records carry them.
+    unread_watermark_push_ms: int = 200
     # Bytes that a leader may have in flight to this follower on each lane. They cover a few of the
     # largest messages, so that the disk never waits for the next one. The follower may delay the
     # return of up to an eighth. The rest must be at least 8 MiB, which admits a batch of any size

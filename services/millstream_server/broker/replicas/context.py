@@ -12,6 +12,7 @@ from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock, Executor
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.writer import DirectoryWriter
 
@@ -29,6 +30,7 @@ class BrokerContext:
         cluster: NodePlane,
         directory: LogDirectory,
         writer: DirectoryWriter,
+        soon: Soon,
         reads: ReadPool,
         checks: Executor,
     ) -> None:
@@ -39,6 +41,7 @@ class BrokerContext:
         self.cluster = cluster
         self.directory = directory
         self.writer = writer
+        self.soon = soon
         self.reads = reads
         # A single thread that validates the payloads of compressed batches, in order.
         self.checks = checks

@@ -39,6 +39,8 @@ class DiskRoom:
         self._full = ""
         self._full_until_ms = 0
         self._refused_until_ms = 0
+        #: False until space has been short for the first time. ``check`` passes until then.
+        self.was_short = False
 
     def check(self, now_ms: int, *, essential: bool) -> None:
         """Raise ServiceError if there is no space. ``essential`` appends may use the reserve."""
@@ -51,7 +53,7 @@ class DiskRoom:
         """Record that a write failed on a full disk, and reject appends until the next retry.
         Return True if they were not already being rejected for this reason."""
         changed = now_ms >= self._full_until_ms
-        self._full = message
+        self._full, self.was_short = message, True
         self._full_until_ms = now_ms + self._retry_ms
         return changed
 
@@ -72,6 +74,7 @@ class DiskRoom:
         reserve = min(self._reserve_bytes, total_bytes // _RESERVE_PARTS_MAX)
         low = free_bytes < reserve
         changed = low != bool(self._low)
+        self.was_short |= low
         self._low = (
             f"only {free_bytes} bytes are free on the disk, {reserve} are kept as a reserve: "
             "free up disk space, or lower retention.ms or retention.bytes"
@@ -117,7 +120,8 @@ class Disk:
 
     def take_room(self, size_bytes: int, *, essential: bool) -> None:
         """Count an append, or raise ServiceError if the disk is known to be full."""
-        self._room.check(self._clock.monotonic_ms(), essential=essential)
+        if self._room.was_short:
+            self._room.check(self._clock.monotonic_ms(), essential=essential)
         if self._room.note_append(size_bytes) and not self._asking:
             self._asking = True
             self._reads.submit(self._directory.disk_usage, self._usage_read)

@@ -60,21 +60,6 @@ class FollowerProgress:
         """Return the effective end offset, or ``NO_END`` before the first report."""
         return self.synced_end_offset if fsync else self.end_offset
 
-    def report(
-        self, node_epoch: int, begun_at: int, end_offset: int, synced_end_offset: int
-    ) -> None:
-        """Record a report. Its offsets may be lower than the previous ones, because the follower
-        may have lost records in a restart."""
-        if node_epoch != self.node_epoch:
-            self.disconnect()
-            # The node may now run an older version that does not report this offset.
-            self.start_offset = None
-        self.node_epoch = node_epoch
-        self.begun_at = begun_at
-        self.end_offset = end_offset
-        self.synced_end_offset = synced_end_offset
-        self.connected = True
-
     def disconnect(self) -> None:
         """Record that the follower has stopped replicating. It may be far behind when it returns,
         even if it was caught up."""
@@ -143,18 +128,29 @@ class Followers:
     def report(
         self,
         node_id: int,
-        epochs: tuple[int, int],
-        ends: tuple[int, int],
+        node_epoch: int,
+        begun_at: int,
+        end_offset: int,
+        synced_end_offset: int,
         leader_end: int,
         now_ms: int,
     ) -> None:
-        """Record a follower's report. ``ends`` is its log end offset and its synced end offset.
-        ``epochs`` is its node epoch and the partition epoch at which its round began."""
+        """Record a follower's report. ``begun_at`` is the partition epoch at which its round began.
+        The offsets may be lower than the previous ones, because the follower may have lost records
+        in a restart."""
         follower = self._by_id.get(node_id)
         if follower is None:
             follower = self._by_id[node_id] = FollowerProgress(now_ms)
-        follower.report(*epochs, *ends)
-        end = self.ends[node_id] = follower.counting_end(self._fsync)
+        if node_epoch != follower.node_epoch:
+            follower.disconnect()
+            follower.node_epoch = node_epoch
+            # The node may now run an older version that does not report this offset.
+            follower.start_offset = None
+        follower.begun_at = begun_at
+        follower.end_offset = end_offset
+        follower.synced_end_offset = synced_end_offset
+        follower.connected = True
+        end = self.ends[node_id] = synced_end_offset if self._fsync else end_offset
         follower.compare(end, leader_end, now_ms)
 
     def begins_at(self, node_id: int, start_offset: int) -> None:

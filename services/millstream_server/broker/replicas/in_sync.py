@@ -8,6 +8,7 @@ counts until the change appears in the leader's own image.
 from collections.abc import Iterable, Mapping
 
 _NOBODY: frozenset[int] = frozenset()
+_ABOVE_ALL = 1 << 64
 
 
 class InSyncSet:
@@ -17,6 +18,7 @@ class InSyncSet:
         "_joiners",
         "_proposed",
         "committed",
+        "enough",
         "in_doubt",
         "maximal",
         "min_size",
@@ -29,6 +31,8 @@ class InSyncSet:
         # proposed, or about to be proposed.
         self.maximal = _NOBODY
         self.min_size = 1
+        # True if the committed ISR has at least ``min.insync.replicas`` members.
+        self.enough = False
         self.partition_epoch = -1
         # The members of all proposals for the current partition epoch. The controller accepts at
         # most one of these proposals, and none for an older epoch.
@@ -36,11 +40,6 @@ class InSyncSet:
         # True if the outcome of a proposal is unknown. Only the image will show it.
         self.in_doubt = False
         self._joiners = _NOBODY
-
-    @property
-    def enough(self) -> bool:
-        """True if the committed ISR has at least ``min.insync.replicas`` members."""
-        return len(self.committed) >= self.min_size
 
     @property
     def proposed(self) -> bool:
@@ -85,6 +84,7 @@ class InSyncSet:
         self.committed = frozenset(members)
         self.partition_epoch = partition_epoch
         self.min_size = min_size
+        self.enough = len(self.committed) >= min_size
         self._recompute()
         return True
 
@@ -100,8 +100,14 @@ def high_watermark(current: int, ends: Mapping[int, int], in_sync: InSyncSet) ->
     """
     if not in_sync.enough or not in_sync.maximal:
         return current
-    lowest = min(ends.get(member, -1) for member in in_sync.maximal)
-    return max(current, lowest)
+    lowest = _ABOVE_ALL
+    for member in in_sync.maximal:
+        end = ends.get(member, -1)
+        if end <= current:
+            return current
+        if end < lowest:
+            lowest = end
+    return lowest
 
 
 def may_join(end_offset: int, high_watermark: int, epoch_start: int) -> bool:

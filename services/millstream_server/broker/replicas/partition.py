@@ -60,6 +60,8 @@ class Partition:
         self.number = number
         self.node_id = node_id
         self.role = Role.IDLE
+        # True while this replica may append records and serve requests as the leader.
+        self.leading = False
         self.leader_id: int | None = None
         self.leader_epoch = 0
         self.replicas: tuple[int, ...] = ()
@@ -95,11 +97,6 @@ class Partition:
         )
 
     @property
-    def leading(self) -> bool:
-        """True while this replica may append records and serve requests as the leader."""
-        return self.role is Role.LEADING
-
-    @property
     def waiting(self) -> int:
         """The number of appends that wait to be acknowledged."""
         return len(self._waiting)
@@ -116,7 +113,7 @@ class Partition:
         role = TRANSITIONS.get((self.role, event))
         if role is None:
             raise IllegalTransitionError(f"{event.value} while {self.role.value}")
-        self.role = role
+        self.role, self.leading = role, role is Role.LEADING
 
     def elect(
         self, state: PartitionState, end_offset: int, synced_end_offset: int
@@ -226,7 +223,7 @@ class Partition:
                 Reason.UNKNOWN_LEADER_EPOCH,
                 f"leader epoch {leader_epoch} is newer than this broker's, {self.leader_epoch}",
             )
-        if self.role is Role.LEADING:
+        if self.leading:
             return
         if self.role is Role.STARTING:
             raise ServiceError(Reason.LEADER_NOT_AVAILABLE, "the elected leader is not ready yet")
@@ -335,8 +332,15 @@ class Partition:
         """
         if not self.leading or leader_epoch != self.leader_epoch or node_id not in self.replicas:
             return []
-        epochs, ends = (node_epoch, begun_at), (end_offset, synced_end_offset)
-        self.followers.report(node_id, epochs, ends, self.counting_end_offset, now_ms)
+        self.followers.report(
+            node_id,
+            node_epoch,
+            begun_at,
+            end_offset,
+            synced_end_offset,
+            self.counting_end_offset,
+            now_ms,
+        )
         return self._advance()
 
     def look_at_followers(

@@ -1,52 +1,48 @@
 """Tracks the high watermarks and log start offsets that a peer has not received yet.
 
 These offsets are normally sent with records. If no records follow, they are sent on their own after
-a short delay, for all partitions at once (``watermark_push_ms``).
+a delay, for all partitions at once.
 """
 
 import asyncio
 from collections.abc import Callable
-from typing import Generic, TypeVar
+from typing import Generic
 
-T = TypeVar("T")
+from millstream_server.broker.replicas.push_queue import P
 
 
-class PendingProgress(Generic[T]):
+class PendingProgress(Generic[P]):
     """The partitions whose offsets have changed since they were last sent to one peer. All methods
     run on the event loop."""
 
-    __slots__ = ("_call_later", "_stale", "_timer", "_wake", "due")
+    __slots__ = ("_call_later", "_delay_s", "_stale", "_timer", "_wake", "due")
 
     def __init__(
         self,
         call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
+        delay_ms: int,
         wake: Callable[[], None],
     ) -> None:
         """``wake`` is called when it is time to ``take``."""
         self._call_later = call_later
+        self._delay_s = delay_ms / 1000
         self._wake = wake
-        self._stale: dict[T, None] = {}
+        self._stale: dict[P, None] = {}
         self._timer: asyncio.TimerHandle | None = None
         # True from ``wake`` until ``take``.
         self.due = False
 
-    def note(self, one: T, delay_s: float) -> None:
-        """Schedule a partition's offsets to be sent within ``delay_s``."""
+    def note(self, one: P) -> None:
+        """Schedule a partition's offsets to be sent, unless records carry them first."""
         self._stale[one] = None
         if self._timer is None and not self.due:
-            self._timer = self._call_later(delay_s, self._elapsed)
+            self._timer = self._call_later(self._delay_s, self._elapsed)
 
-    def sent(self, one: T) -> None:
-        """Remove a partition whose offsets were sent with records, or are no longer needed."""
-        self._stale.pop(one, None)
-        if not self._stale:
-            self.close()
-
-    def take(self) -> list[T]:
+    def take(self) -> list[P]:
         """Remove and return the partitions whose offsets must be sent now."""
         self.due = False
-        taken, self._stale = list(self._stale), {}
-        return taken
+        stale, self._stale = self._stale, {}
+        return [one for one in stale if not one.closed and one.progress_unknown]
 
     def close(self) -> None:
         """Stop the timer."""
@@ -56,5 +52,8 @@ class PendingProgress(Generic[T]):
 
     def _elapsed(self) -> None:
         self._timer = None
-        self.due = True
-        self._wake()
+        if any(one.progress_unknown for one in self._stale):
+            self.due = True
+            self._wake()
+        else:
+            self._stale = {}

@@ -10,7 +10,7 @@ Everything runs on the event loop unless its docstring says otherwise.
 import asyncio
 from abc import ABC, abstractmethod
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -75,6 +75,11 @@ class PushedPartition(ABC):
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read the batches to push. Any thread. Raises ServiceError and StorageError."""
 
+    def read_newest(self, bytes_max: int) -> Run | None:
+        """Return all records that the peer lacks, if the log has them in memory and they can be
+        sent as they are. This is the usual case for a peer at the end of the log."""
+        return None
+
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
         """Read records that are in memory. Return None if the read still needs a thread."""
         return self.read(offset, bytes_max)
@@ -88,13 +93,13 @@ class PushedPartition(ABC):
         """True if the peer does not know the high watermark or the log start."""
         return (
             self.sent_watermark != self.replica.state.high_watermark
-            or self.sent_start != self.replica.start_offset
+            or self.sent_start != self.replica.log.start_offset
         )
 
     def tell_progress(self) -> tuple[int, int]:
         """Return the high watermark and the log start offset, and mark them as sent."""
         self.sent_watermark = self.replica.state.high_watermark
-        self.sent_start = self.replica.start_offset
+        self.sent_start = self.replica.log.start_offset
         return self.sent_watermark, self.sent_start
 
 
@@ -109,8 +114,8 @@ class PushQueue(Generic[P]):
     ) -> None:
         """If ``throttled`` is true, the budget for cold reads applies to this queue."""
         self.credit = Credit()
-        # Set when there may be something to push.
-        self.wake = asyncio.Event()
+        # Called when there may be something to push. The peer's stream replaces it.
+        self.wake: Callable[[], None] = lambda: None
         # Partitions that may have records to push, in order, and those that wait for ``_feed``.
         self.ready: OrderedDict[P, None] = OrderedDict()
         self._starved: OrderedDict[P, None] = OrderedDict()
@@ -130,11 +135,13 @@ class PushQueue(Generic[P]):
         if self._starved:
             self._feed()
 
-    def offer(self, one: P) -> None:
-        """Queue a partition if it has records to push."""
+    def offer(self, one: P, *, wake: bool = True) -> None:
+        """Queue a partition if it has records to push. Pass ``wake=False`` just before ``take``."""
         if not one.queued and not one.closed and one.has_records:
-            self._queue(one)
-            self.wake.set()
+            one.queued = True
+            self.ready[one] = None
+            if wake:
+                self.wake()
 
     def remove(self, one: P) -> None:
         """Stop pushing a partition."""
@@ -151,12 +158,21 @@ class PushQueue(Generic[P]):
 
     def take(self) -> Iterator[tuple[P, Run]]:
         """Yield the runs for one message, and spend their credit. The caller must advance the
-        partition of each run before it takes the next run."""
+        partition of each run before it takes the next run, and must call this again while
+        ``ready`` is not empty."""
         space = self._message_bytes
         # A small remainder stays empty, because filling it would cost a read and a turn.
         while self.ready and space > self._message_bytes // 8:
             one, _ = self.ready.popitem(last=False)
             one.queued = False
+            if one.loaded is None:
+                run = one.read_newest(min(space, self.turn_bytes_max, self.credit.bytes_left))
+                if run is not None:  # The run fits, and leaves the partition with nothing to push.
+                    self.credit.spend(size := len(run.data))
+                    space -= size + _ENTRY_BYTES
+                    one.needed_bytes = 0
+                    yield one, run
+                    continue
             run = self._next_run(one, space)
             if run is None or not run.data:
                 continue
@@ -248,7 +264,7 @@ class PushQueue(Generic[P]):
     def _feed(self) -> None:
         self.ready.update(self._starved)
         self._starved.clear()
-        self.wake.set()
+        self.wake()
 
     def _end_hold(self) -> None:
         self._timer = None

@@ -5,8 +5,9 @@ does three things for them:
 
 - It decides how far a client may read. ``Reader.end_offset`` is the only place that does so.
 - It reads batches below that offset, and converts them to the client's format.
-- It decides where a read runs. Recent records are read on the event loop. Older, *cold* records are
-  read on the thread pool, within the broker's budget for cold reads (``ColdReads``).
+- It decides where a read runs. Recent records are read on the event loop, the newest from memory.
+  Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
+  (``ColdReads``).
 
 Followers use only the third part, because they read up to the log end offset.
 """
@@ -19,7 +20,7 @@ from typing import Generic, TypeVar, TypeVarTuple, cast
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, has_records, measure, of_one_timestamp_type
+from millstream_server.broker.replicas.runs import Run, has_records, of_one_timestamp_type, read_run
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.spans import FileRange, Span
 from millstream_server.storage.log.timestamp_search import FoundOffset
@@ -135,8 +136,10 @@ class Reader:
         return await self._look_up(replica, locate)
 
     async def verify(self, replica: Replica, offset: int, size_bytes: int) -> None:
-        """Read batches only to verify their checksums. Raises ServiceError."""
-        await self._look_up(replica, partial(self.read, replica, offset, size_bytes, verified=True))
+        """Read batches from their file only to verify their checksums. Raises ServiceError."""
+        end_offset = self.end_offset(replica)
+        read = partial(replica.log.read, offset, size_bytes, end_offset, verified=True)
+        await self._look_up(replica, read)
 
     async def _look_up(self, replica: Replica, find: Callable[[], T]) -> T:
         try:
@@ -159,10 +162,9 @@ class Reader:
         ``offset``. A batch that extends beyond ``stop_offset`` is returned alone. If ``verified``
         is true, the checksums are verified. Any thread."""
         log, end_offset = replica.log, self.end_offset(replica)
-        data = log.read(offset, bytes_max, min(end_offset, stop_offset), verified=verified)
-        if not data and stop_offset < end_offset:
-            data = log.read(offset, 1, end_offset, verified=verified)
-        run = measure(data, offset)
+        run = read_run(log, offset, bytes_max, min(end_offset, stop_offset), verified=verified)
+        if not run.data and stop_offset < end_offset:
+            run = read_run(log, offset, 1, end_offset, verified=verified)
         return of_one_timestamp_type(run) if replica.settings.was_retyped else run
 
     def converts_quickly(self, replica: Replica, run: Run) -> bool:

@@ -4,7 +4,7 @@
 notifies the clients and followers that wait for records. Everything runs on the event loop.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
@@ -20,7 +20,6 @@ from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.model.appends import IncomingBatch, StagedAppend
 from millstream_server.storage.model.errors import (
     DiskFullError,
     LogDamagedError,
@@ -44,6 +43,11 @@ _REASON_BY_DECISION = {
         "a newer epoch of the producer id exists",
     ),
 }
+# By whether the partition is in fsync mode, and then by whether the append has acks=all.
+_DURABILITY = (
+    (pb.DURABILITY_LEADER_MEMORY, pb.DURABILITY_REPLICATED_MEMORY),
+    (pb.DURABILITY_LEADER_DISK, pb.DURABILITY_REPLICATED_DISK),
+)
 
 
 class ClientListener(Protocol):
@@ -103,7 +107,9 @@ class Replica:
         # True once a warning about odd timestamps was logged.
         self._doubted = False
         self._published = (-1, -1)
-        self._pushed = (-1, -1, -1, -1)
+        self._pushed = (self._published, -1, -1, False)
+        # Called when a client begins to read from this replica while it is a follower.
+        self.on_follower_read: Callable[[], None] = lambda: None
 
     @property
     def start_offset(self) -> int:
@@ -151,16 +157,21 @@ class Replica:
     def _find_duplicates(self, append: Append, now_ms: int) -> int:
         """Return how many of the last batches are new, and record the offsets of duplicates in
         ``append`` (invariant 21, duplicate detection)."""
-        batches = append.batches
-        if not any(batch.header.producer_id for batch in batches):
+        batches, headers, idempotent = append.batches, [], 0
+        for _, header in batches:
+            headers.append(header)
+            idempotent |= header.producer_id
+        if not idempotent:
             return len(batches)
-        verdicts = self.log.check_producers([batch.header for batch in batches], now_ms)
+        verdicts = self.log.check_producers(headers, now_ms)
         new = 0
         for verdict in verdicts:
             if verdict.decision is Decision.APPEND:
                 new += 1
             elif new or verdict.decision in _REASON_BY_DECISION:
                 raise self._sequence_error(verdict, batches[0].header.producer_id)
+        if new == len(batches):
+            return new
         first = verdicts[0]
         if first.decision is Decision.DUPLICATE_HIT:
             append.base_offset = first.base_offset
@@ -184,7 +195,9 @@ class Replica:
         batches, settings = append.batches[-new:], self.settings
         if settings.log_append_time != settings.original_log_append_time:
             batches = [retyped(batch) for batch in batches]
-        size = sum(len(batch.data) for batch in batches)
+        size = 0
+        for data, _ in batches:
+            size += len(data)
         context.disk.take_room(size, essential=self.internal)
         try:
             context.writer.admit(size)
@@ -196,36 +209,27 @@ class Replica:
             append.append_timestamp_ms = staged.append_timestamp_ms
         append.appended_at_s = context.loop_time()
         append.last_offset = staged.end_offset - 1
-        if not (self._doubted or settings.log_append_time):
-            self._doubt_times(batches, staged)
+        if not (self._doubted or settings.log_append_time) and (
+            doubt := doubt_times(batches, staged.append_timestamp_ms, settings.retention_ms)
+        ):
+            self._warn_of_times(doubt, staged.base_offset, batches[0].header.base_timestamp_ms)
         self.counters.bytes_in += size
         if not self.internal:
             context.cold_reads.written(size, append.appended_at_s)
         self.counters.records_in += staged.end_offset - staged.base_offset
-        if log.can_write_now:
-            try:
-                context.writer.write_now(log, staged)
-            except StorageError as error:
-                raise self.note_failure(error) from None
-            state.appended(staged.end_offset)
-            self.deliver(state.written(staged.end_offset, log.synced_end_offset))
-        else:
-            state.appended(staged.end_offset)
-            context.writer.submit(log, staged, partial(self._written, append))
+        state.appended(staged.end_offset)
+        context.writer.submit(log, staged, partial(self._written, append))
 
-    def _doubt_times(self, batches: Sequence[IncomingBatch], staged: StagedAppend) -> None:
+    def _warn_of_times(self, doubt: str, offset: int, timestamp_ms: int) -> None:
         """Warn once about timestamps that would make lookups by time return surprising results."""
-        retention_ms = self.settings.retention_ms
-        doubt = doubt_times(batches, staged.append_timestamp_ms, retention_ms)
-        if doubt:
-            self._doubted = True
-            _log.warning(
-                f"{doubt}; the records are kept by the time of their append",
-                topic=self.state.topic,
-                partition=self.state.number,
-                offset=staged.base_offset,
-                timestamp_ms=batches[0].header.base_timestamp_ms,
-            )
+        self._doubted = True
+        _log.warning(
+            f"{doubt}; the records are kept by the time of their append",
+            topic=self.state.topic,
+            partition=self.state.number,
+            offset=offset,
+            timestamp_ms=timestamp_ms,
+        )
 
     def _written(self, append: Append, synced_end: int, error: StorageError | None) -> None:
         if error is not None:
@@ -234,7 +238,10 @@ class Replica:
             if self.state.forget(append):
                 self._answer(append, failure)
             return
-        self.deliver(self.state.written(self.log.written_end_offset, synced_end))
+        state, written_end = self.state, self.log.written_end_offset
+        # The first callback of a write completes all of its appends.
+        if written_end != state.written_end_offset or synced_end > state.synced_end_offset:
+            self.deliver(state.written(written_end, synced_end))
 
     def _answer(self, append: Append, failure: ServiceError | None) -> None:
         context = self._context
@@ -251,16 +258,11 @@ class Replica:
             except ServiceError as error:
                 failure = ServiceError(error.reason, error.message, indeterminate=True)
         if failure is None:
-            append.durability = self._durability(append.acks_all)
+            append.durability = _DURABILITY[self.state.fsync][append.acks_all]
             if append.appended_at_s:
                 waited_s = context.loop_time() - append.appended_at_s
                 context.counters.stages["replicate"].observe(waited_s)
         append.done(append, failure)
-
-    def _durability(self, acks_all: bool) -> pb.Durability.ValueType:
-        if self.state.fsync:
-            return pb.DURABILITY_REPLICATED_DISK if acks_all else pb.DURABILITY_LEADER_DISK
-        return pb.DURABILITY_REPLICATED_MEMORY if acks_all else pb.DURABILITY_LEADER_MEMORY
 
     def replicated(
         self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
@@ -273,13 +275,18 @@ class Replica:
         """Complete the decided appends, then notify clients and followers of changed offsets."""
         for append, failure in outcomes:
             self._answer(append, failure)
-        moved = (self.state.high_watermark, self.log.start_offset)
+        state = self.state
+        moved = (state.high_watermark, self.log.start_offset)
         if moved != self._published:
             self._published = moved
             for reader in tuple(self.readers):
                 reader.moved()
         if self._followers:
-            self._notify_followers()
+            pushed = (moved, state.written_end_offset, state.leader_epoch, state.leading)
+            if pushed != self._pushed:
+                self._pushed = pushed
+                for follower in tuple(self._followers):
+                    follower.moved()
 
     def lose_readers(self, error: ServiceError) -> None:
         """Notify clients and followers that the partition can no longer be read on this broker."""
@@ -307,15 +314,6 @@ class Replica:
         state = self.state
         if state.leading and written_end > state.written_end_offset:
             self.deliver(state.written(written_end, state.synced_end_offset))
-
-    def _notify_followers(self) -> None:
-        state = self.state
-        epoch = state.leader_epoch if state.leading else -1
-        pushed = (state.written_end_offset, state.high_watermark, self.log.start_offset, epoch)
-        if pushed != self._pushed:
-            self._pushed = pushed
-            for follower in tuple(self._followers):
-                follower.moved()
 
     # Failures
 
@@ -383,6 +381,8 @@ class Replica:
         in_sync = state.role is Role.FOLLOWING and state.node_id in state.in_sync.committed
         if not in_sync or leader_epoch not in (None, state.leader_epoch):
             state.check_epoch(leader_epoch)
+        else:
+            self.on_follower_read()
 
     def check_offset(self, offset: int) -> None:
         """Raise ServiceError if the offset is outside of this log (invariant 18, visibility). On a

@@ -5,7 +5,9 @@ This reads only the lengths of the frames and a few fields at fixed positions (s
 """
 
 from collections.abc import Iterator
-from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, frame_prefix
@@ -13,6 +15,7 @@ from millstream.record.wire import decode_varint
 from millstream_metadata.topic_config import TopicSettings
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED
+from millstream_server.storage.log.log import Log
 
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
@@ -23,7 +26,7 @@ _RECORD_COUNT = slice(53, 57)
 _BASE_SEQUENCE = slice(90, 94)
 
 
-class Run(NamedTuple):
+class Run(Struct, frozen=True, gc=False):
     """Framed batches as they are stored in a file. ``data`` is empty if nothing was readable."""
 
     data: bytes
@@ -43,6 +46,22 @@ class Run(NamedTuple):
     def has_append_time(self, settings: TopicSettings) -> bool:
         """True if the timestamp of its records is the append time of their batch."""
         return self.is_retyped != settings.original_log_append_time
+
+
+def recent_run(log: Log, offset: int, bytes_max: int, end_offset: int) -> Run | None:
+    """Return the run at ``offset`` if the log still has its batches in memory."""
+    found = log.read_recent(offset, bytes_max, end_offset)
+    if found is None:
+        return None
+    data, next_offset, has_kafka = found
+    return Run(data, offset, next_offset, has_kafka, offset)
+
+
+def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified: bool) -> Run:
+    """Return the run at ``offset``, from memory or else with ``Log.read``."""
+    return recent_run(log, offset, bytes_max, end_offset) or measure(
+        log.read(offset, bytes_max, end_offset, verified=verified), offset
+    )
 
 
 def measure(data: bytes, offset: int) -> Run:
@@ -76,7 +95,7 @@ def of_one_timestamp_type(run: Run) -> Run:
         elif marked != is_retyped:
             run = measure(run.data[:start], run.read_offset)
             break
-    return run._replace(is_retyped=bool(is_retyped))
+    return replace(run, is_retyped=bool(is_retyped))
 
 
 def has_records(run: Run) -> bool:
@@ -107,7 +126,7 @@ def from_within(run: Run, offset: int) -> Run:
         return run
     rest = from_offset(batch, header, offset)
     data = b"".join((frame_prefix(len(rest)), rest, run.data[frame.end :]))
-    return run._replace(data=data, first_offset=offset)
+    return replace(run, data=data, first_offset=offset)
 
 
 def _field(data: bytes, start: int, field: slice) -> int:

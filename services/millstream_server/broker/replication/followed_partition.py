@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, Protocol
 
 import structlog
+from google.protobuf.internal.containers import RepeatedCompositeFieldContainer
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
@@ -46,6 +47,7 @@ _EPOCH_RETRY_S = 0.03
 _EPOCH_RETRY_S_MAX = 1.0
 # The backoff after a problem that lasts longer, such as a full disk or a leader without its log.
 _FAILURE_RETRY_S = 0.5
+_NOT_REPORTED = (-1, -1, -1)
 _EPOCH_REASONS = frozenset(
     {
         Reason.UNKNOWN_LEADER_EPOCH,
@@ -71,7 +73,7 @@ class LeaderSession(Protocol):
         """Return a round number that is unique within the session."""
 
     def report_soon(self, followed: "FollowedPartition") -> None:
-        """Schedule a call of ``followed.position``, and send its result to the leader."""
+        """Schedule a call of ``followed.add_position`` for the next message to the leader."""
 
 
 class FollowedPartition:
@@ -81,6 +83,8 @@ class FollowedPartition:
         self, replica: Replica, context: BrokerContext, bulk_writes: BulkWrites, leader_epoch: int
     ) -> None:
         self.replica = replica
+        # The topic id and the partition number.
+        self.key = (replica.state.topic_id, replica.state.number)
         self.leader_epoch = leader_epoch
         self.phase = Phase.RESTING
         self.round = 0
@@ -98,7 +102,7 @@ class FollowedPartition:
         # The number of consecutive rounds that the leader rejected because an image was behind.
         self._rejections = 0
         # The log start offset, written end offset and synced end offset of the last report.
-        self._reported = (-1, -1, -1)
+        self._reported = _NOT_REPORTED
         # The log end offset after all accepted records are staged, the leader epoch of the last of
         # these records, and the log's latest leader epoch.
         self._end = 0
@@ -112,11 +116,9 @@ class FollowedPartition:
         self._start_moving = False
         # The offset at which this log, while empty, last loaded the leader's producer snapshot.
         self._producers_at = -1
-
-    @property
-    def key(self) -> tuple[bytes, int]:
-        """The topic id and the partition number."""
-        return self.replica.state.topic_id, self.replica.state.number
+        # True until a client reads from this replica.
+        self._unread = True
+        replica.on_follower_read = self._client_reads
 
     # The session
 
@@ -155,30 +157,34 @@ class FollowedPartition:
         if stepped and self.phase is Phase.BEGUN and state.node_id not in state.in_sync.committed:
             self._begin_now()
 
-    def position(self) -> pb.FollowerPosition | None:
-        """Return the next report for the leader, or None if nothing has changed since the last."""
+    def _client_reads(self) -> None:
+        """Ask the leader to send each high watermark promptly, because a client waits for it."""
+        if self._unread:
+            self._unread = False
+            self._reported = _NOT_REPORTED
+            if self._session is not None:
+                self._session.report_soon(self)
+
+    def add_position(
+        self, positions: "RepeatedCompositeFieldContainer[pb.FollowerPosition]"
+    ) -> None:
+        """Add the next report for the leader, unless nothing has changed since the last one."""
         log = self._log
-        if self.phase is not Phase.BEGUN:
-            return None
         offsets = (log.start_offset, log.written_end_offset, log.synced_end_offset)
-        if offsets == self._reported and not self._begin_due:
-            return None
+        if self.phase is not Phase.BEGUN or (offsets == self._reported and not self._begin_due):
+            return
         self._reported = offsets
-        begin = None
+        position = positions.add()
+        position.topic_id, position.partition = self.key
+        position.leader_epoch = self.leader_epoch
+        position.log_start_offset, position.end_offset, position.synced_end_offset = offsets
+        position.unread = self._unread
         if self._begin_due:
             self._begin_due = False
             begin = pb.FollowerBegin(
                 round=self.round, last_epoch=log.epochs.latest, partition_epoch=self._begun_at
             )
-        return pb.FollowerPosition(
-            topic_id=self.key[0],
-            partition=self.key[1],
-            leader_epoch=self.leader_epoch,
-            end_offset=offsets[1],
-            synced_end_offset=offsets[2],
-            begin=begin,
-            log_start_offset=offsets[0],
-        )
+            position.begin.CopyFrom(begin)
 
     def _rest(self) -> None:
         """End the round."""
@@ -269,7 +275,8 @@ class FollowedPartition:
             )
             if size:
                 self._take_frames(push, frames, lane)
-            if self.phase is Phase.BEGUN:
+            # Otherwise the update can wait until the records are written.
+            if not (size and self._unread) and self.phase is Phase.BEGUN:
                 self._update_replica()
 
     def _lacks_producers(self) -> bool:
@@ -329,11 +336,6 @@ class FollowedPartition:
             try:
                 self._context.disk.take_room(size, essential=self.replica.internal)
                 staged = log.stage_as_follower(run.batches)
-                if log.can_write_now:
-                    writer.write_now(log, staged)
-                    self._runs.popleft()
-                    self._written(self._generation, lane, size, log.synced_end_offset, None)
-                    continue
             except StorageError as error:
                 self._storage_failed(error)
                 return

@@ -1,10 +1,10 @@
 """The follower's state for one lane, which is one of the two streams of a replication session."""
 
-import asyncio
+from collections.abc import Callable
 
 
 class FollowerLane:
-    """Tracks the credit to return to the leader, and wakes the lane's writer. It is used only on
+    """Tracks the credit to return to the leader, and wakes the lane's stream. It is used only on
     the event loop."""
 
     def __init__(self, credit_bytes: int, *, bulk: bool = False) -> None:
@@ -12,7 +12,8 @@ class FollowerLane:
         self.credit_bytes = credit_bytes
         # True if the lane carries large amounts of data that are not urgent (see ``BulkWrites``).
         self.bulk = bulk
-        self.wake = asyncio.Event()
+        # Called when the lane may have a message to send. The lane's stream replaces it.
+        self.wake: Callable[[], None] = lambda: None
         self._credit_due = 0
 
     def give_back(self, size: int) -> None:
@@ -22,7 +23,7 @@ class FollowerLane:
             return
         self._credit_due += size
         if self._credit_due >= self.credit_bytes // 8:
-            self.wake.set()
+            self.wake()
 
     def take_credit(self) -> int:
         """Return the credit to send with the next message, and reset it."""

@@ -2,10 +2,10 @@
 
 All code runs on the event loop, and none of it uses gRPC. The session's two streams pass the
 follower's positions and credit to ``handle``, and get the messages to send from ``next_message``.
-``wake`` signals that a lane may have another message.
 """
 
 import asyncio
+from collections.abc import Callable
 from typing import Protocol
 
 from millstream_protocol.errors import Reason, ServiceError
@@ -38,6 +38,9 @@ _AHEAD_REASONS = frozenset(
     {Reason.UNKNOWN_LEADER_EPOCH, Reason.LEADER_NOT_AVAILABLE, Reason.NOT_LEADER}
 )
 _AHEAD_S = 1.0
+# The leader stops reading from a follower while this many errors and divergences are waiting to be
+# sent to it. Credit does not limit these entries.
+_NOTICES_MAX = 10_000
 
 
 class CandidateWatch(Protocol):
@@ -71,7 +74,8 @@ class FollowerSession:
         self._context = replicas.context
         self._watch = watch
         self._pushes = SessionPushes(replicas, throttle)
-        self.wake = self._pushes.wake
+        self._tail = self._pushes.lanes[Lane.TAIL]
+        self._on_end: list[Callable[[ServiceError], None]] = []
         self._cursors: dict[_Key, FollowerCursor] = {}
         # Entries that need no credit: errors and divergences.
         self._notices: Entries = []
@@ -80,9 +84,16 @@ class FollowerSession:
         self._ahead_timer: asyncio.TimerHandle | None = None
 
     @property
-    def backlog(self) -> int:
-        """The number of errors and divergences that are waiting to be sent on the tail lane."""
-        return len(self._notices)
+    def is_backed_up(self) -> bool:
+        """True while too many errors and divergences are waiting to be sent on the tail lane."""
+        return len(self._notices) >= _NOTICES_MAX
+
+    def connect(
+        self, lane: Lane, wake: Callable[[], None], on_end: Callable[[ServiceError], None]
+    ) -> None:
+        """Connect a lane's stream. ``wake`` is called when the lane may have another message."""
+        self._pushes.lanes[lane].wake = wake
+        self._on_end.append(on_end)
 
     def end(self, reason: ServiceError) -> None:
         """End the session. If it has already ended, the first reason is kept."""
@@ -96,20 +107,24 @@ class FollowerSession:
             self._ahead_timer.cancel()
         self._notices.clear()
         self._pushes.close()
+        for on_end in self._on_end:
+            on_end(reason)
 
     # From the follower
 
-    def handle(self, lane: Lane, request: pb.ReplicateRequest) -> None:
-        """Process a request that arrived on a lane. Raises ServiceError INVALID_REQUEST."""
+    def handle(self, lane: Lane, request: pb.ReplicateRequest) -> bool:
+        """Process a request that arrived on a lane. Returns True if it has left the session backed
+        up. Raises ServiceError INVALID_REQUEST."""
         if self.ended is not None:
-            return
-        if request.credit_bytes:
-            self._pushes.grant(lane, request.credit_bytes)
-        if request.positions and lane is not Lane.TAIL:
-            raise ServiceError(
-                Reason.INVALID_REQUEST, "positions: not allowed on the catch-up lane"
-            )
+            return False
+        queue = self._pushes.lanes[lane]
+        if credit_bytes := request.credit_bytes:
+            queue.grant(credit_bytes)
         for position in request.positions:
+            if queue is not self._tail:
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, "positions: not allowed on the catch-up lane"
+                )
             if position.leave:
                 self._drop((position.topic_id, position.partition))
                 continue
@@ -121,6 +136,7 @@ class FollowerSession:
             except ServiceError as error:
                 if not self._may_wait(position, error):
                     self._reject(position, error)
+        return bool(self._notices) and queue is self._tail and self.is_backed_up
 
     def _may_wait(self, position: pb.FollowerPosition, error: ServiceError) -> bool:
         """Hold a rejected round and return True if the follower's image is ahead of this broker.
@@ -202,12 +218,12 @@ class FollowerSession:
                     log.start_offset,
                 )
             )
-            self.wake[Lane.TAIL].set()
+            self._tail.wake()
             return
-        cursor = self._cursors[key] = FollowerCursor(self, replica, position)
+        cursor = self._cursors[key] = FollowerCursor(self, self._pushes, replica, position)
         replica.add_follower(cursor)
         self._take_report(cursor, position, began=True)
-        self.moved(cursor)
+        cursor.moved()
 
     def _report(self, position: pb.FollowerPosition) -> None:
         cursor = self._cursors.get((position.topic_id, position.partition))
@@ -216,7 +232,10 @@ class FollowerSession:
         cursor.replica.state.check_epoch(position.leader_epoch)
         cursor.transfer.reported(position.end_offset, position.synced_end_offset)
         self._take_report(cursor, position)
-        self._pushes.offer(cursor)  # the transfer may be waiting to change its lane
+        # The transfer may be waiting to change its lane, or the follower may have its first reader.
+        if position.unread != cursor.unread or cursor.has_records:
+            cursor.unread = position.unread
+            cursor.moved()
 
     def _take_report(
         self, cursor: FollowerCursor, position: pb.FollowerPosition, *, began: bool = False
@@ -255,7 +274,7 @@ class FollowerSession:
             start_offset = error.offset
         epoch = self._replicas.newest_epoch(*key)
         self._notices.append(error_entry(key, round_number, epoch, error, start_offset))
-        self.wake[Lane.TAIL].set()
+        self._tail.wake()
 
     def _drop(self, key: _Key) -> None:
         self._ahead.pop(key, None)
@@ -269,19 +288,6 @@ class FollowerSession:
 
     # From the partition
 
-    def moved(self, cursor: FollowerCursor) -> None:
-        """Handle a change of the written end offset, high watermark, log start offset or leader."""
-        if cursor.closed:
-            return
-        state, leader_epoch = cursor.replica.state, cursor.transfer.leader_epoch
-        if not state.leading or state.leader_epoch != leader_epoch:
-            try:
-                state.check_epoch(leader_epoch)
-            except ServiceError as error:
-                self.fail(cursor, error)
-                return
-        self._pushes.moved(cursor)
-
     def fail(self, cursor: FollowerCursor, error: ServiceError) -> None:
         """Stop pushing a partition, and send the error to the follower."""
         if not cursor.closed:
@@ -293,7 +299,8 @@ class FollowerSession:
     def next_message(self, lane: Lane) -> bytes | None:
         """Return the next message for a lane, or None if there is nothing to send."""
         entries: Entries = []
-        if lane is Lane.TAIL and self._notices:
+        queue = self._pushes.lanes[lane]
+        if self._notices and queue is self._tail:
             entries, self._notices = self._notices, []
-        self._pushes.add_entries(lane, entries)
+        self._pushes.add_entries(queue, entries)
         return join_entries(entries) if entries else None

@@ -1,7 +1,10 @@
 """A follower's connection to one leader. It reconnects while any partition follows that leader."""
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -14,12 +17,12 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replication.followed_partition import FollowedPartition
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.outlet import Outlet
 
 if TYPE_CHECKING:
     from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
 
 _log = structlog.get_logger()
-_LANES = (pb.REPLICATION_LANE_TAIL, pb.REPLICATION_LANE_CATCH_UP)
 _RETRY_FIRST_S = 0.02
 _RETRY_MAX_S = 1.0
 # The most positions per message, which keeps a message far below the size limit.
@@ -50,11 +53,11 @@ class LeaderLink:
         self._connected = False
         self._rounds = 0
         # Partitions with something to report, oldest first.
-        self._dirty: dict[FollowedPartition, None] = {}
+        self._dirty: OrderedDict[FollowedPartition, None] = OrderedDict()
         self._left: list[pb.FollowerPosition] = []
         # The lanes of the current session. A write that finishes after its session has ended
         # returns its credit to that session's lane, not to these.
-        self._lanes = self._new_lanes()
+        self._tail, self._catch_up = self._new_lanes()
         # This broker's node epoch when the session was opened.
         self._node_epoch = 0
         self._task: asyncio.Task[None] | None = None
@@ -90,7 +93,7 @@ class LeaderLink:
                     leave=True,
                 )
             )
-            self._lanes[pb.REPLICATION_LANE_TAIL].wake.set()
+            self._tail.wake()
         followed.detach()
 
     def check_node_epoch(self) -> None:
@@ -122,16 +125,14 @@ class LeaderLink:
     def report_soon(self, followed: FollowedPartition) -> None:
         """Include the partition's position in the next message to the leader."""
         self._dirty[followed] = None
-        self._lanes[pb.REPLICATION_LANE_TAIL].wake.set()
+        self._tail.wake()
 
-    def _new_lanes(self) -> dict[pb.ReplicationLane.ValueType, FollowerLane]:
+    def _new_lanes(self) -> tuple[FollowerLane, FollowerLane]:
         config = self._context.config
-        return {
-            pb.REPLICATION_LANE_TAIL: FollowerLane(config.replica_tail_credit_bytes),
-            pb.REPLICATION_LANE_CATCH_UP: FollowerLane(
-                config.replica_catch_up_credit_bytes, bulk=True
-            ),
-        }
+        return (
+            FollowerLane(config.replica_tail_credit_bytes),
+            FollowerLane(config.replica_catch_up_credit_bytes, bulk=True),
+        )
 
     # Streams
 
@@ -168,8 +169,8 @@ class LeaderLink:
         stub = self._connect(self.leader_id)
         self._node_epoch = self._context.cluster.node_epoch
         session_id = self._random.getrandbits(63)
-        self._lanes = self._new_lanes()
-        calls = {lane: stub.Replicate() for lane in _LANES}
+        self._tail, self._catch_up = self._new_lanes()
+        calls = {lane: stub.Replicate() for lane in (self._tail, self._catch_up)}
         tasks: list[asyncio.Task[None]] = []
         try:
             for lane, call in calls.items():
@@ -178,8 +179,7 @@ class LeaderLink:
             for followed in tuple(self._followed.values()):
                 followed.attach(self)
             for lane, call in calls.items():
-                tasks.append(asyncio.create_task(self._write(call, lane)))
-                tasks.append(asyncio.create_task(self._read(call, lane)))
+                tasks.append(asyncio.create_task(self._serve(call, lane)))
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in tasks:
                 if task.done():
@@ -191,17 +191,17 @@ class LeaderLink:
             for call in calls.values():
                 call.cancel()
 
-    async def _greet(self, call: Any, lane: pb.ReplicationLane.ValueType, session_id: int) -> None:
+    async def _greet(self, call: Any, lane: FollowerLane, session_id: int) -> None:
         hello = pb.ReplicationHello(
             cluster_id=self._cluster_id,
             follower_id=self._context.node_id,
             follower_epoch=self._node_epoch,
             leader_id=self.leader_id,
             session_id=session_id,
-            lane=lane,
+            lane=pb.REPLICATION_LANE_CATCH_UP if lane.bulk else pb.REPLICATION_LANE_TAIL,
         )
-        credit_bytes = self._lanes[lane].credit_bytes
-        await _write_to(call, pb.ReplicateRequest(hello=hello, credit_bytes=credit_bytes))
+        with suppress(asyncio.InvalidStateError):  # the call has ended, and reading raises why
+            await call.write(pb.ReplicateRequest(hello=hello, credit_bytes=lane.credit_bytes))
         welcome = await call.read()
         if welcome is grpc.aio.EOF:
             raise ServiceError(
@@ -212,48 +212,31 @@ class LeaderLink:
                 Reason.INTERNAL, "the leader did not respond to the hello with a welcome"
             )
 
-    async def _write(self, call: Any, number: pb.ReplicationLane.ValueType) -> None:
-        lane = self._lanes[number]
-        while True:
-            await lane.wake.wait()
-            lane.wake.clear()
-            request = pb.ReplicateRequest(credit_bytes=lane.take_credit())
-            if number == pb.REPLICATION_LANE_TAIL:
-                request.positions.extend(self._take_positions())
-            if (request.credit_bytes or request.positions) and not await _write_to(call, request):
-                return
+    async def _serve(self, call: Any, lane: FollowerLane) -> None:
+        outlet = Outlet(call, self._context.soon, partial(self._next_request, lane))
+        lane.wake = outlet.wake
+        async with outlet.open():
+            await call.read_each(partial(self._take, lane))
+        raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} closed the session")
 
-    def _take_positions(self) -> list[pb.FollowerPosition]:
-        left, self._left = self._left, []
-        positions = left
-        while self._dirty and len(positions) < _POSITIONS_MAX:
-            followed = next(iter(self._dirty))
-            del self._dirty[followed]
-            position = followed.position()
-            if position is not None:
-                positions.append(position)
-        if self._dirty:
-            self._lanes[pb.REPLICATION_LANE_TAIL].wake.set()
-        return positions
+    def _take(self, lane: FollowerLane, response: pb.ReplicateResponse) -> None:
+        for push in response.partitions:
+            followed = self._followed.get((push.topic_id, push.partition))
+            if followed is None:
+                lane.give_back(len(push.frames))
+            else:
+                followed.take(push, lane)
 
-    async def _read(self, call: Any, number: pb.ReplicationLane.ValueType) -> None:
-        lane = self._lanes[number]
-        while True:
-            response = await call.read()
-            if response is grpc.aio.EOF:
-                raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} closed the session")
-            for push in response.partitions:
-                followed = self._followed.get((push.topic_id, push.partition))
-                if followed is None:
-                    lane.give_back(len(push.frames))
-                else:
-                    followed.take(push, lane)
-
-
-async def _write_to(call: Any, request: pb.ReplicateRequest) -> bool:
-    """Send a request. Return False if the call has ended; reading from it then raises the error."""
-    try:
-        await call.write(request)
-    except asyncio.InvalidStateError:
-        return False
-    return True
+    def _next_request(self, lane: FollowerLane) -> pb.ReplicateRequest | None:
+        credit_bytes = lane.take_credit()
+        request = pb.ReplicateRequest(credit_bytes=credit_bytes)
+        positions = request.positions
+        if lane is self._tail:
+            if self._left:
+                positions.extend(self._left)
+                self._left = []
+            while self._dirty and len(positions) < _POSITIONS_MAX:
+                self._dirty.popitem(last=False)[0].add_position(positions)
+            if self._dirty:
+                lane.wake()
+        return request if credit_bytes or positions else None

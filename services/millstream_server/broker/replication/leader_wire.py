@@ -6,6 +6,7 @@ header              serialised ReplicatedPartition without frames
 """
 
 from collections.abc import Sequence
+from itertools import chain
 
 from millstream.record.wire import encode_varint
 from millstream_protocol.errors import ServiceError
@@ -116,7 +117,7 @@ def welcome_message(leader_node_epoch: int) -> bytes:
 
 def join_entries(entries: Sequence[tuple[bytes, ...]]) -> bytes:
     """Return the serialised `ReplicateResponse` that contains the entries."""
-    return b"".join([piece for entry in entries for piece in entry])
+    return b"".join(chain.from_iterable(entries))
 
 
 def _entry(header: bytes) -> tuple[bytes, ...]:

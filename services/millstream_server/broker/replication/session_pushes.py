@@ -9,7 +9,7 @@ from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, from_within, measure
+from millstream_server.broker.replicas.runs import Run, from_within, read_run, recent_run
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import (
@@ -32,9 +32,6 @@ class CursorSession(Protocol):
 
     follower_id: int
 
-    def moved(self, cursor: "FollowerCursor") -> None:
-        """Handle a change of the written end offset, high watermark, log start offset or leader."""
-
     def fail(self, cursor: "FollowerCursor", error: ServiceError) -> None:
         """Stop pushing a partition, and send the error to the follower."""
 
@@ -42,13 +39,20 @@ class CursorSession(Protocol):
 class FollowerCursor(PushedPartition):
     """Connects the transfer of one partition to the leader's replica and the follower's session."""
 
-    __slots__ = ("begun_at", "is_new", "session", "transfer")
+    __slots__ = ("_pushes", "begun_at", "is_new", "session", "transfer", "unread")
 
     def __init__(
-        self, session: CursorSession, replica: Replica, position: pb.FollowerPosition
+        self,
+        session: CursorSession,
+        pushes: "SessionPushes",
+        replica: Replica,
+        position: pb.FollowerPosition,
     ) -> None:
         super().__init__((position.topic_id, position.partition), replica)
         self.session = session
+        self._pushes = pushes
+        # True while no client reads the partition from the follower.
+        self.unread = position.unread
         self.begun_at = position.begin.partition_epoch
         # A newly created or restarted log has no leader epoch, and may lack the producer state.
         self.is_new = not position.begin.HasField("last_epoch")
@@ -70,13 +74,20 @@ class FollowerCursor(PushedPartition):
         batch that the follower needs."""
         return max(self.transfer.next_offset, self.replica.start_offset)
 
+    def read_newest(self, bytes_max: int) -> Run | None:
+        """See ``PushedPartition``. A transfer on the catch-up lane must change lanes first."""
+        transfer, end_offset = self.transfer, self.replica.state.written_end_offset
+        if transfer.lane is not Lane.TAIL:
+            return None
+        run = recent_run(self.replica.log, transfer.next_offset, bytes_max, end_offset)
+        return run if run is not None and run.next_offset == end_offset else None
+
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read the next records for the follower. Raises BeginElsewhere if they do not start at the
         offset that the follower needs."""
         replica, next_offset = self.replica, self.transfer.next_offset
         end_offset = replica.state.written_end_offset
-        data = replica.log.read(offset, bytes_max, end_offset, verified=not self.trusted)
-        run = measure(data, offset)
+        run = read_run(replica.log, offset, bytes_max, end_offset, verified=not self.trusted)
         if run.first_offset < next_offset:
             run = from_within(run, next_offset)
         if run.first_offset != next_offset:
@@ -87,7 +98,7 @@ class FollowerCursor(PushedPartition):
         """Advance the transfer past a run that is being sent, and return the run's entry."""
         replica, transfer = self.replica, self.transfer
         before = transfer.next_offset - 1
-        known = before >= replica.start_offset
+        known = before >= replica.log.start_offset
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
         # The follower cannot rebuild producer state from deleted records, so send a snapshot.
         producers = b"" if known else self._producers()
@@ -107,8 +118,23 @@ class FollowerCursor(PushedPartition):
         return self.replica.log.producers_before(self.transfer.next_offset) if self.is_new else b""
 
     def moved(self) -> None:
-        """Notify the session that the partition's offsets or its leader have changed."""
-        self.session.moved(self)
+        """Handle a change of the written end offset, high watermark, log start offset or leader."""
+        if self.closed:
+            return
+        replica, transfer, pushes = self.replica, self.transfer, self._pushes
+        state = replica.state
+        if not state.leading or state.leader_epoch != transfer.leader_epoch:
+            try:
+                state.check_epoch(transfer.leader_epoch)
+            except ServiceError as error:
+                self.lost(error)
+                return
+        if transfer.next_offset < state.written_end_offset:
+            pushes.lanes[transfer.lane].offer(self)
+        if self.sent_start != replica.log.start_offset:
+            pushes.progress.note(self)
+        elif self.sent_watermark != state.high_watermark:
+            (pushes.unread_progress if self.unread else pushes.progress).note(self)
 
     def lost(self, error: ServiceError) -> None:
         """Notify the session that the partition can no longer be pushed."""
@@ -170,66 +196,64 @@ class SessionPushes:
     """Builds the pushes and high watermark updates for both lanes of one session."""
 
     def __init__(self, replicas: Replicas, throttle: ReassignmentThrottle) -> None:
-        self._context = context = replicas.context
-        self._lanes = {lane: LaneQueue(lane, replicas, throttle, self.offer) for lane in Lane}
-        # Set when ``add_entries`` may have something for the lane.
-        self.wake = {lane: queue.wake for lane, queue in self._lanes.items()}
-        # Transfers whose follower lacks the current high watermark or log start offset.
-        self._progress: PendingProgress[FollowerCursor] = PendingProgress(
-            context.call_later, self.wake[Lane.TAIL].set
+        context = replicas.context
+        self._counters = context.counters
+        self.lanes = {lane: LaneQueue(lane, replicas, throttle, self._offer) for lane in Lane}
+        self._tail = tail = self.lanes[Lane.TAIL]
+        # Transfers whose follower lacks the current high watermark or log start offset. The second
+        # set waits longer, because no client waits for these high watermarks.
+        self.progress, self.unread_progress = (
+            PendingProgress[FollowerCursor](context.call_later, delay_ms, lambda: tail.wake())
+            for delay_ms in (
+                context.config.watermark_push_ms,
+                context.config.unread_watermark_push_ms,
+            )
         )
 
-    def grant(self, lane: Lane, size: int) -> None:
-        """Add ``size`` bytes of credit to a lane."""
-        self._lanes[lane].grant(size)
-
-    def moved(self, cursor: FollowerCursor) -> None:
-        """Queue a transfer that may have new records, a new high watermark or a new log start."""
-        self.offer(cursor)
-        if cursor.progress_unknown:
-            self._progress.note(cursor, self._context.config.watermark_push_ms / 1000)
-
-    def offer(self, cursor: FollowerCursor) -> None:
-        """Queue a transfer that may have records to push."""
-        self._lanes[cursor.transfer.lane].offer(cursor)
+    def _offer(self, cursor: FollowerCursor) -> None:
+        self.lanes[cursor.transfer.lane].offer(cursor)
 
     def remove(self, cursor: FollowerCursor) -> None:
         """Stop pushing a partition."""
-        self._lanes[cursor.transfer.lane].remove(cursor)
-        self._progress.sent(cursor)
+        self.lanes[cursor.transfer.lane].remove(cursor)
 
     def close(self) -> None:
-        """Stop the timers, and wake the streams so that they see that the session has ended."""
-        self._progress.close()
-        for queue in self._lanes.values():
+        """Stop the timers."""
+        self.progress.close()
+        self.unread_progress.close()
+        for queue in self.lanes.values():
             queue.close()
-            queue.wake.set()
 
-    def add_entries(self, lane: Lane, entries: Entries) -> None:
+    def add_entries(self, queue: LaneQueue, entries: Entries) -> None:
         """Add the entries that are ready on a lane to the next message."""
-        queue = self._lanes[lane]
         header_bytes = 0
         for cursor, run in queue.take():
-            entries.append(cursor.advance(run))
-            queue.count(cursor, run)
-            self._progress.sent(cursor)
-            self._context.counters.replication_bytes_out += len(run.data)
-            header_bytes += len(entries[-1][2])
+            entries.append(entry := cursor.advance(run))
+            if queue is not self._tail:
+                queue.count(cursor, run)
+            self._counters.replication_bytes_out += len(run.data)
+            header_bytes += len(entry[2])
             if header_bytes > _HEADER_BYTES_MAX:  # producer snapshots can make the headers large
-                self.offer(cursor)
+                self._offer(cursor)
                 break
-        if lane is Lane.TAIL and self._progress.due:
-            for cursor in self._progress.take():
+        if queue.ready:
+            queue.wake()
+        if (self.progress.due or self.unread_progress.due) and queue is self._tail:
+            self._add_progress(entries, header_bytes)
+
+    def _add_progress(self, entries: Entries, header_bytes: int) -> None:
+        for pending in (self.progress, self.unread_progress):
+            for cursor in pending.take() if pending.due else ():
                 if header_bytes > _HEADER_BYTES_MAX:
-                    self._progress.note(cursor, 0)
-                    continue
-                entries.append(cursor.progress())
-                header_bytes += len(entries[-1][2])
+                    self.progress.note(cursor)
+                else:
+                    entries.append(entry := cursor.progress())
+                    header_bytes += len(entry[2])
 
 
 def bytes_behind(log: Log, offset: int) -> int:
     """Estimate the bytes in a log after an offset. The result is exact near the end of the log."""
-    active = log.files.segments.active
+    active = log.segments.active
     if active.knows_position(offset):
         return active.size - active.position_of(offset)
     records = max(1, log.written_end_offset - log.start_offset)

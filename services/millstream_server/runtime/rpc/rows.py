@@ -30,8 +30,18 @@ class Stream(Protocol):
         """Return the next request, or ``grpc.aio.EOF`` after the last one. Raises ServiceError if
         the request is invalid."""
 
+    async def read_each(self, handle: Callable[[Any], bool | None]) -> bool:
+        """Pass each request to ``handle``, which is much cheaper than ``read``. Returns True as
+        soon as ``handle`` does, and False after the last request. Raises like ``read``."""
+
     async def write(self, message: Any, /) -> None:
         """Send a response."""
+
+    def write_now(self, message: Any, /) -> bool:
+        """Send a response without waiting. ``Outlet`` calls this."""
+
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """Call ``callback`` once more may be sent, after ``write_now`` has returned False."""
 
     async def send_initial_metadata(self, metadata: Any, /) -> None:
         """Send the response headers before the first response."""

@@ -135,12 +135,12 @@ class _Wrapper:
         return MethodMetrics(self._table.metrics, kind, self._service.name, self._row.method)
 
     def _read(self, data: bytes) -> Any:
-        self._metrics.received.inc()
+        self._metrics.received += 1
         return self._parse(data)
 
     def _serialize(self, response: Any) -> bytes:
-        self._metrics.sent.inc()
-        return _serialized(response)
+        self._metrics.sent += 1
+        return response if type(response) is bytes else response.SerializeToString()
 
     async def _serve(self, data: Any, context: Context) -> bytes | None:
         """Serve one call. If the method has a single request, ``data`` is its bytes, or the error
@@ -152,7 +152,7 @@ class _Wrapper:
             caller = self._table.callers.identify(context)
             forwarded = caller.forwarded
             if not self._reads_stream:
-                metrics.received.inc()
+                metrics.received += 1
             if self._nodes_only and not caller.from_node:
                 admitted = False
                 raise ServiceError(
@@ -232,19 +232,15 @@ class _Wrapper:
     def _checked(self, response: Any) -> bytes:
         """Serialise the only response of a call. Raises ServiceError if it is too large, because
         gRPC's own status for this does not tell the client what to do."""
-        data = _serialized(response)
+        data = self._serialize(response)
         if len(data) > _RESPONSE_BYTES_MAX:
+            self._metrics.sent -= 1
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
                 f"the response has {len(data)} bytes, but at most {_RESPONSE_BYTES_MAX} can be "
                 "sent: request less data per call",
             )
-        self._metrics.sent.inc()
         return data
-
-
-def _serialized(response: Any) -> bytes:
-    return response if type(response) is bytes else response.SerializeToString()
 
 
 def _forwarded_without_client(caller: Caller) -> Caller:

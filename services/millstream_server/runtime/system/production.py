@@ -79,15 +79,15 @@ class SystemFile:
 
     def write(self, position: int, buffers: Sequence[bytes | memoryview]) -> None:
         """See ``File``."""
-        for first in range(0, len(buffers), _IOV_MAX):
-            some = buffers[first : first + _IOV_MAX]
-            total = sum(map(len, some))
-            done = os.pwritev(self._descriptor, some, position)
-            if done < total:  # a short write: the next write continues or raises the error
-                rest = memoryview(b"".join(some))
-                while done < total:
-                    done += os.pwrite(self._descriptor, rest[done:], position + done)
-            position += total
+        if len(buffers) == 1:
+            done, total = os.pwrite(self._descriptor, buffers[0], position), len(buffers[0])
+        else:
+            done = os.pwritev(self._descriptor, buffers[:_IOV_MAX], position)
+            total = sum(map(len, buffers))
+        if done < total:  # after a short write, the next write continues or raises the error
+            rest = memoryview(b"".join(buffers))
+            while done < total:
+                done += os.pwrite(self._descriptor, rest[done:], position + done)
 
     def truncate(self, size: int) -> None:
         """See ``File``."""

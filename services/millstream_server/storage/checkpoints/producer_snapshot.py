@@ -15,6 +15,9 @@ last snapshot at or below the log start offset is also kept, because its batches
 
 import struct
 from collections.abc import Iterator
+from itertools import starmap
+
+from msgspec.structs import astuple
 
 from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
@@ -37,7 +40,7 @@ def encode_snapshot(table: ProducerTable) -> bytes:
     pieces = [_COUNTS.pack(_VERSION, len(table))]
     for producer_id, state in table:
         pieces.append(_PRODUCER.pack(producer_id, state.epoch, len(state.batches)))
-        pieces.extend(_BATCH.pack(*batch) for batch in state.batches)
+        pieces.extend(_BATCH.pack(*astuple(batch)) for batch in state.batches)
     return b"".join(pieces)
 
 
@@ -53,7 +56,7 @@ def decode_snapshot(payload: bytes) -> ProducerTable:
             producer_id, epoch, batches = _PRODUCER.unpack_from(payload, position)
             position += _PRODUCER.size
             end = position + batches * _BATCH.size
-            found = tuple(map(AppendedBatch._make, _BATCH.iter_unpack(payload[position:end])))
+            found = tuple(starmap(AppendedBatch, _BATCH.iter_unpack(payload[position:end])))
             if len(found) != batches or not found:
                 raise ValueError("the producer snapshot is truncated")
             table.put(producer_id, ProducerState(epoch, found))

@@ -1,13 +1,14 @@
 """The log of one partition replica, as the broker uses it.
 
-``Log`` holds the state that belongs to the event loop: the appends in flight, their offsets and
-their producer state. It delegates file operations to the other modules of this package.
+``Log`` adds to ``LogFiles`` the state that belongs to the event loop: the appends in flight, their
+offsets and their producer state. It delegates file operations to the other modules of this package.
 """
 
 from collections.abc import Callable, Sequence
 from functools import partial
 
 from millstream.record import BatchHeader
+from millstream.record.batch import broker_head, replica_head
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
 from millstream_server.storage.log.append_times import AppendTimes
@@ -17,6 +18,7 @@ from millstream_server.storage.log.log_reader import LogReader
 from millstream_server.storage.log.log_retention import LogRetention
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
+from millstream_server.storage.log.recent import BatchesByOffset
 from millstream_server.storage.log.spans import FileRange, Span, SpanFinder
 from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
@@ -24,7 +26,6 @@ from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import (
     BatchTooLargeError,
-    DirectoryOfflineError,
     LogBusyError,
     MalformedAppendError,
     StaleEpochError,
@@ -32,13 +33,13 @@ from millstream_server.storage.model.errors import (
 )
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable, Verdict
-from millstream_server.storage.model.staging import stage_as_follower, stage_as_leader
+from millstream_server.storage.model.staging import stage_batch
 
 # Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
 _PRODUCERS_SENT_MAX = 2_000
 
 
-class Log:
+class Log(LogFiles):
     """The log of one partition. ``LogDirectory.open`` and ``LogDirectory.create_log`` create it.
 
     The section headings below name the thread that may call a method. "Writer thread" means a
@@ -50,16 +51,16 @@ class Log:
     def __init__(
         self, key: LogKey, path: str, config: LogConfig, state: LogState, parts: DirectoryParts
     ) -> None:
-        self.files = files = LogFiles(key, path, config, state, parts)
-        times = AppendTimes(path, lambda: range(files.start_offset, files.written_end_offset))
-        self.writer = LogWriter(files)
-        self._reader = LogReader(files)
-        self._search = TimestampSearch(files)
-        self._cleaner = LogCleaner(files, times, state.compacted)
-        self._retention = LogRetention(files, self.writer, self._cleaner, times)
-        self._truncation = LogTruncation(files, self._cleaner, times)
+        super().__init__(key, path, config, state, parts)
+        times = AppendTimes(path, lambda: range(self.start_offset, self.written_end_offset))
+        self.writer = LogWriter(self)
+        self._reader = LogReader(self)
+        self._search = TimestampSearch(self)
+        self._cleaner = LogCleaner(self, times, state.compacted)
+        self._retention = LogRetention(self, self.writer, self._cleaner, times)
+        self._truncation = LogTruncation(self, self._cleaner, times)
         # The offset that the next staged record will get. Used on the event loop.
-        self.end_offset, producers = files.written_state()
+        self.end_offset, producers = self.written_state()
         # The producer state as of ``end_offset``. Used on the event loop.
         self.producers = producers
         # The number of staged appends that have neither completed nor failed. Used on the event
@@ -72,81 +73,34 @@ class Log:
         self._trimmed_at = 0
         # The monotonic time of each producer's last append in the current leader epoch.
         self._used_ms: dict[int, int] = {}
+        # The newest batches that this log has staged as the leader.
+        self._recent: BatchesByOffset = {}
 
     # -- state and settings: any thread -----------------------------------------------------------
-    @property
-    def key(self) -> LogKey:
-        """The topic id and partition number."""
-        return self.files.key
-
-    @property
-    def path(self) -> str:
-        """The log's folder."""
-        return self.files.path
-
-    @property
-    def config(self) -> LogConfig:
-        """The current settings."""
-        return self.files.config
-
     def configure(self, config: LogConfig) -> None:
         """Replace the settings. Call this on the event loop. Raises ValueError."""
         config.validate()
-        self.files.config = config
-
-    @property
-    def failure(self) -> StorageError | None:
-        """The error that took the log offline, or None if it is online."""
-        return self.files.failure
-
-    def fail(self, error: StorageError) -> None:
-        """Take the log offline. If it is already offline, the first error is kept."""
-        self.files.fail(error)
-
-    @property
-    def start_offset(self) -> int:
-        """The log start offset: the first offset that can be read."""
-        return self.files.start_offset
-
-    @property
-    def written_end_offset(self) -> int:
-        """The end offset of the records in the segment files. Followers can read up to here."""
-        return self.files.written_end_offset
-
-    @property
-    def synced_end_offset(self) -> int:
-        """The end offset of the records that are known to be synced to disk."""
-        return self.files.synced_end_offset
-
-    @property
-    def recovery_point(self) -> int:
-        """The checkpointed synced end offset. After a crash, recovery scans the log from here."""
-        return self.files.recovery_point
-
-    @property
-    def epochs(self) -> EpochHistory:
-        """The durable leader epoch history of this log."""
-        return self.files.epochs
+        self.config = config
 
     @property
     def size_bytes(self) -> int:
         """The total size of the segment files."""
-        return self.files.segments.size_bytes
+        return self.segments.size_bytes
 
     @property
     def reserved_bytes(self) -> int:
         """The disk space that is preallocated for appends."""
-        return self.files.segments.active.store.reserved_bytes
+        return self.segments.active.store.reserved_bytes
 
     @property
     def segment_count(self) -> int:
         """The number of segments."""
-        return len(self.files.segments.all)
+        return len(self.segments.all)
 
     def epoch_begun(self, history: EpochHistory) -> None:
         """Adopt a history whose new leader epoch is durable. From now on, producer expiry counts
         from the start of that epoch (invariant 22)."""
-        self.files.epochs = history
+        self.epochs = history
         self._used_ms = {}
 
     # -- appending: event loop --------------------------------------------------------------------
@@ -158,15 +112,16 @@ class Log:
         producer's last append or from the start of the leader epoch (invariant 22).
         """
         self._trim_producers()
-        ids = {header.producer_id for header in headers} - {0}
-        limit = now_ms - self.config.producer_expiry_ms
-        expired = [one for one in ids if self._used_ms.setdefault(one, now_ms) < limit]
-        verdicts = self.producers.check_all(headers, expired)
-        for producer_id in ids:
-            self._used_ms[producer_id] = now_ms
+        used_ms, expired = self._used_ms, []
+        for header in headers:
+            producer_id = header.producer_id
             if self.producers.get(producer_id) is None:
-                del self._used_ms[producer_id]
-        return verdicts
+                used_ms.pop(producer_id, None)
+                continue
+            if now_ms - used_ms.get(producer_id, now_ms) > self.config.producer_expiry_ms:
+                expired.append(producer_id)
+            used_ms[producer_id] = now_ms
+        return self.producers.check_all(headers, expired)
 
     def knows_producer(self, producer_id: int, at_ms: int) -> bool:
         """Return True if the producer is known and has not expired at the given monotonic time."""
@@ -183,20 +138,25 @@ class Log:
     ) -> StagedAppend:
         """Assign offsets to the batches and update the producer state, without writing anything.
 
-        Pass the result to ``DirectoryWriter.submit`` or ``write_now``, in the order of staging.
+        Pass the result to ``DirectoryWriter.submit``, in the order of staging.
         Raises StaleEpochError if ``leader_epoch`` is not the latest epoch, BatchTooLargeError,
         LogBusyError while a new epoch is being saved, and the log's ``failure``.
         """
         self._check_stage(batches, leader_epoch)
-        staged = stage_as_leader(
-            batches,
-            self.producers,
-            end_offset=self.end_offset,
-            synced_end_offset=self.synced_end_offset,
-            leader_epoch=leader_epoch,
-            append_timestamp_ms=append_timestamp_ms,
-        )
-        return self._staged(tuple(staged), append_timestamp_ms)
+        staged, offset = [], self.end_offset
+        for batch in batches:
+            head = broker_head(
+                batch.header.crc,
+                base_offset=offset,
+                leader_epoch=leader_epoch,
+                append_timestamp_ms=append_timestamp_ms,
+                synced_end_offset=self.synced_end_offset,
+            )
+            one = stage_batch(batch, head, offset, append_timestamp_ms, self.producers)
+            self.directory.recent.keep(self._recent, one)
+            staged.append(one)
+            offset = one.next_offset
+        return self._staged(staged)
 
     def stage_as_follower(self, batches: Sequence[IncomingBatch]) -> StagedAppend:
         """Stage replicated batches of one leader epoch, as returned by ``follower.take_frames``.
@@ -210,13 +170,15 @@ class Log:
             raise MalformedAppendError(
                 f"the batches do not begin at log end offset {self.end_offset}"
             )
-        staged = stage_as_follower(
-            batches, self.producers, synced_end_offset=self.synced_end_offset
-        )
-        return self._staged(tuple(staged), batches[-1].header.append_timestamp_ms)
+        staged = []
+        for batch in batches:
+            data, header = batch
+            head, time_ms = replica_head(data, self.synced_end_offset), header.append_timestamp_ms
+            staged.append(stage_batch(batch, head, header.base_offset, time_ms, self.producers))
+        return self._staged(staged)
 
     def _check_stage(self, batches: Sequence[IncomingBatch], leader_epoch: int) -> None:
-        self.files.check()
+        self.check()
         if self.epoch_pending:
             raise LogBusyError("a new leader epoch is about to begin")
         if leader_epoch != self.epochs.latest:
@@ -233,52 +195,33 @@ class Log:
                 )
         self._trim_producers()
 
-    def _staged(self, staged: tuple[StagedBatch, ...], append_timestamp_ms: int) -> StagedAppend:
-        base, end = staged[0].base_offset, staged[-1].next_offset
+    def _staged(self, batches: list[StagedBatch]) -> StagedAppend:
+        size, has_kafka = 0, False
+        for batch in batches:
+            size += len(batch.frame)
+            has_kafka |= batch.is_kafka
+        base, end, time_ms = self.end_offset, batch.next_offset, batch.append_timestamp_ms
         self.end_offset = end
         self.in_flight += 1
-        size = sum(batch.frame_bytes for batch in staged)
-        return StagedAppend(
-            self.key, self.files.generation, base, end, append_timestamp_ms, size, staged
-        )
+        return StagedAppend(self.key, self.generation, base, end, time_ms, size, batches, has_kafka)
 
     def _trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted or compacted."""
-        gone_below = max(self.start_offset, self._cleaner.checkpoint.end_offset)
-        if self._trimmed_at < gone_below:
-            self._trimmed_at = gone_below
+        start_offset, compacted_end = self.start_offset, self._cleaner.checkpoint.end_offset
+        if self._trimmed_at < start_offset or self._trimmed_at < compacted_end:
+            self._trimmed_at = gone_below = max(start_offset, compacted_end)
             silence_ms = self.config.producer_expiry_ms
             for producer_id in self.producers.forget_below(gone_below, silence_ms):
                 self._used_ms.pop(producer_id, None)
 
-    @property
-    def can_write_now(self) -> bool:
-        """True if the append that was just staged may be passed to ``write_now``: the log is in
-        page-cache mode, no sync is due, and no other append is in flight."""
-        return self.in_flight == 1 and not self.must_sync(self.end_offset)
-
     def must_sync(self, end_offset: int) -> bool:
         """Return True if an append that ends at this offset must be synced before it completes. Any
         thread may call this."""
-        config = self.files.config
+        config = self.config
         return config.flush_mode is FlushMode.FSYNC or (
             config.flush_messages is not None
             and end_offset - self.synced_end_offset >= config.flush_messages
         )
-
-    def write_now(self, staged: StagedAppend) -> None:
-        """Write an append to the page cache, directly on the event loop. If the write fails, roll
-        back the append and raise the error that ``AppendDone`` would receive."""
-        if not self.can_write_now:
-            raise LogBusyError("write_now requires page-cache mode and no other append in flight")
-        error: StorageError | None
-        try:
-            written, error = self.writer.write([staged])
-        except DirectoryOfflineError as failure:
-            written, error = 0, failure
-        self.settle(written, error)
-        if error is not None:
-            raise error
 
     def settle(self, completed: int, error: StorageError | None) -> None:
         """Record that appends have completed. After an error, roll back the offsets and producer
@@ -289,8 +232,9 @@ class Log:
 
     def _undo_staged(self) -> None:
         self.in_flight = 0
-        self.end_offset, self.producers = self.files.written_state()
+        self.end_offset, self.producers = self.written_state()
         self._trimmed_at = 0
+        self._recent = {}
 
     # -- reading: any thread ----------------------------------------------------------------------
     def read(
@@ -309,12 +253,42 @@ class Log:
         """
         return self._reader.read(offset, bytes_max, end_offset, verified=verified)
 
+    def read_recent(
+        self, offset: int, bytes_max: int, end_offset: int
+    ) -> tuple[bytes, int, bool] | None:
+        """Return frames that are kept in memory, within the same limits as ``read``. Also return
+        the offset after them, and whether any of them wraps a Kafka batch.
+
+        Returns None unless a kept batch begins at ``offset`` and fits. The checksums of these
+        batches were verified when they arrived.
+        """
+        recent = self._recent
+        batch = recent.get(offset)
+        if (
+            batch is None
+            or offset < self.recovery_point
+            or offset < self.start_offset
+            or offset < self.segments.all[-1].base_offset  # compaction may have changed the batch
+            or self.failure is not None
+        ):
+            return None
+        frames, has_kafka = [], False
+        end_offset = min(end_offset, self.written_end_offset)
+        while batch is not None and batch.next_offset <= end_offset:
+            bytes_max -= len(batch.frame)
+            if bytes_max < 0:
+                break
+            frames.append(batch.frame)
+            has_kafka |= batch.is_kafka
+            offset = batch.next_offset
+            batch = recent.get(offset)
+        return (b"".join(frames), offset, has_kafka) if frames else None
+
     def reads_from_memory(self, offset: int) -> bool:
         """Return True if a read at this offset is fast enough for the event loop, because its file
         position is in memory and its bytes were written recently. Run all other reads on the thread
         pool."""
-        files = self.files
-        return offset >= files.recovery_point and files.segments.active.knows_position(offset)
+        return offset >= self.recovery_point and self.segments.active.knows_position(offset)
 
     def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
         """Return the first record below ``end_offset`` whose timestamp is at least
@@ -331,7 +305,7 @@ class Log:
         """Return where a non-empty range of offsets is stored. If it takes more than ``bytes_max``
         in several batches, or lies in several segments, return smaller spans that cover it instead.
         The thread and errors are as for ``find_offset``."""
-        return SpanFinder(self.files).locate(start_offset, end_offset, bytes_max)
+        return SpanFinder(self).locate(start_offset, end_offset, bytes_max)
 
     # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:
@@ -421,13 +395,13 @@ class Log:
         return self._truncate(partial(self._truncation.restart, producers=table), offset)
 
     def _truncate(self, truncate: Callable[[int], int], offset: int) -> int:
-        self.files.check()
+        self.check()
         if self.in_flight:
             raise LogBusyError(f"{self.in_flight} appends are in flight")
-        generation = self.files.generation
+        generation = self.generation
         try:
             return truncate(offset)
         finally:
             # The log was truncated, even if a later step failed.
-            if self.files.generation != generation:
+            if self.generation != generation:
                 self._undo_staged()

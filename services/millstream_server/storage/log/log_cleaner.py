@@ -157,7 +157,9 @@ class LogCleaner:
             raise files.error_for("writing the compaction checkpoint", error) from error
         self.checkpoint = checkpoint
         with files.lock:
-            files.producers.forget_below(checkpoint.end_offset, files.config.producer_expiry_ms)
+            files.written_producers.forget_below(
+                checkpoint.end_offset, files.config.producer_expiry_ms
+            )
 
     def invalidate_from(self, offset: int) -> None:
         """Remove the checkpoint if it extends above ``offset``. New records will reuse those

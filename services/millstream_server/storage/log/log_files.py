@@ -20,6 +20,7 @@ from millstream_server.storage.checkpoints.offset_checkpoint import (
 )
 from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
 from millstream_server.storage.log.new_folders import NewFolders
+from millstream_server.storage.log.recent import RecentBatches
 from millstream_server.storage.log.segments import SegmentList
 from millstream_server.storage.log.trash import Trash
 from millstream_server.storage.model.config import LogConfig
@@ -47,6 +48,7 @@ class DirectoryParts(Struct, frozen=True):
     epochs: EpochCheckpoint
     new_folders: NewFolders
     trash: Trash
+    recent: RecentBatches
     # The logs that retention should check soon.
     retention_due: set[LogKey]
     recovery_point_bytes: int
@@ -96,7 +98,7 @@ class LogFiles:
         self.recovery_point = state.recovery_point
         self.epochs = state.epochs
         # The producer state as of ``written_end_offset``. Use it only while holding ``lock``.
-        self.producers = state.producers
+        self.written_producers = state.producers
         self.snapshots = ProducerSnapshots(parts.files, path)
         # Every truncation increments this.
         self.generation = 0
@@ -113,7 +115,7 @@ class LogFiles:
     def written_state(self) -> tuple[int, ProducerTable]:
         """Return the written end offset and a copy of the producer state as of that offset."""
         with self.lock:
-            return self.written_end_offset, self.producers.copy()
+            return self.written_end_offset, self.written_producers.copy()
 
     # -- failures --------------------------------------------------------------------------------
     @property
@@ -123,8 +125,9 @@ class LogFiles:
 
     def check(self) -> None:
         """Raise the log's failure if it is offline."""
-        if self.failure is not None:
-            raise self.failure
+        failure = self._own_failure or self.directory.health.failure
+        if failure is not None:
+            raise failure
 
     def check_not_gone(self) -> None:
         """Raise LogGoneError if the log was closed or its folder is being renamed."""

@@ -144,7 +144,7 @@ class LogRetention:
                 trash = files.segments.remove_below(offset)
             except OSError as error:
                 raise files.fail_directory("renaming a deleted segment", error) from error
-            files.producers.forget_below(offset, files.config.producer_expiry_ms)
+            files.written_producers.forget_below(offset, files.config.producer_expiry_ms)
         files.directory.trash.take(trash)
         history = files.epochs.copy()
         if history.truncate_start(offset):
@@ -159,7 +159,7 @@ class LogRetention:
         except OSError as error:
             raise files.error_for("reading a segment", error) from error
         with files.lock:
-            producers = files.producers.before(offset)
+            producers = files.written_producers.before(offset)
         if len(producers):
             try:
                 files.snapshots.write(offset, producers, first=offset)

@@ -120,7 +120,7 @@ class LogTruncation:
         self._times.forget()
         files.written_end_offset = end_offset
         files.synced_end_offset = min(files.synced_end_offset, end_offset)
-        files.producers = producers
+        files.written_producers = producers
 
     def _replay_producers(self, end_offset: int) -> ProducerTable:
         """Rebuild the producer state as of an offset, from the latest snapshot and the batch

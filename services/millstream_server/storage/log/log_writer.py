@@ -5,9 +5,8 @@ from collections.abc import Sequence
 
 from millstream_server.storage.checkpoints.folder_checkpoints import KAFKA_FORMAT
 from millstream_server.storage.log.log_files import LogFiles
-from millstream_server.storage.model.appends import StagedAppend, StagedBatch
+from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
-from millstream_server.storage.model.producers import ProducerTable
 
 
 class LogWriter:
@@ -31,78 +30,69 @@ class LogWriter:
         Returns the number of appends written, and the error that stopped the others. Raises
         DirectoryOfflineError, in which case any of the appends may or may not have been written.
         """
-        if not self._has_kafka_format and (rejection := self._require_kafka_format(appends)):
-            return 0, rejection
-        files = self._files
-        segments = files.segments
+        files, segments = self._files, self._files.segments
+        if not self._has_kafka_format:
+            for append in appends:
+                if append.has_kafka and (rejection := self._require_kafka_format()):
+                    return 0, rejection
         with files.lock:
-            config = files.config
-            done = 0
+            config, done = files.config, 0
             while done < len(appends):
                 files.check()
-                if segments.must_roll(appends[done], 0, config):
+                left = appends[done:]
+                count = segments.fitting(left, config)
+                if not count:
                     try:
                         segments.roll()
                     except OSError as error:
                         return done, files.error_for("rolling a segment", error)
                     if config.retention_bytes is not None:
                         files.directory.retention_due.add(files.key)
-                run = self._run_for_active_segment(appends[done:])
+                    continue
+                active = segments.all[-1]
                 try:
-                    bytes_left = config.segment_bytes - segments.active.size
-                    segments.active.store.reserve(min(bytes_left, config.preallocate_bytes))
-                    self._append_run(run)
-                    written: int = len(run)
-                    failure: OSError | None = None
+                    bytes_left = config.segment_bytes - active.tail.position
+                    active.store.reserve(min(bytes_left, config.preallocate_bytes))
+                    self._append(left[:count])
                 except OSError as error:
                     # Some of the appends may still fit on the disk, so retry them one at a time.
                     self._truncate_torn_tail(error)
-                    written, failure = self._append_one_by_one(run)
-                for append in run[:written]:
-                    self._note_written(append)
-                done += written
-                if failure is not None:
-                    return done, files.error_for("appending", failure)
+                    written, failure = self._append_one_by_one(left[:count])
+                    if failure is not None:
+                        return done + written, files.error_for("appending", failure)
+                done += count
                 files.directory.health.check()
             return done, None
 
-    def _require_kafka_format(self, appends: Sequence[StagedAppend]) -> StorageError | None:
+    def _require_kafka_format(self) -> StorageError | None:
         """Raise the directory's format version before the first Kafka batch is written. An older
         version would report that batch as corrupt, or truncate it. Raises DirectoryOfflineError."""
-        if any(batch.is_kafka for append in appends for batch in append.batches):
-            self._files.check()
-            try:
-                self._files.directory.require_format(KAFKA_FORMAT)
-            except (DiskFullError, DiskRefusedError) as rejection:
-                return rejection
-            self._has_kafka_format = True
+        self._files.check()
+        try:
+            self._files.directory.require_format(KAFKA_FORMAT)
+        except (DiskFullError, DiskRefusedError) as rejection:
+            return rejection
+        self._has_kafka_format = True
         return None
 
-    def _run_for_active_segment(self, appends: Sequence[StagedAppend]) -> list[StagedAppend]:
-        """Return the leading appends that can be written without another roll."""
-        run = [appends[0]]
-        size = appends[0].size_bytes
-        for append in appends[1:]:
-            if self._files.segments.must_roll(append, size, self._files.config):
-                break
-            run.append(append)
-            size += append.size_bytes
-        return run
+    def _append(self, appends: Sequence[StagedAppend]) -> None:
+        files = self._files
+        files.segments.all[-1].append(appends, files.config.index_interval_bytes)
+        for append in appends:
+            self.unflushed_bytes += append.size_bytes
+            for batch in append.batches:
+                if batch.producer is not None:
+                    files.written_producers.put(batch.producer_id, batch.producer)
+        files.written_end_offset = appends[-1].end_offset
 
-    def _append_run(self, run: Sequence[StagedAppend]) -> None:
-        batches: list[StagedBatch] = []
-        for append in run:
-            batches.extend(append.batches)
-        self._files.segments.active.append(batches, self._files.config.index_interval_bytes)
-
-    def _append_one_by_one(self, run: Sequence[StagedAppend]) -> tuple[int, OSError | None]:
-        for written, append in enumerate(run):
+    def _append_one_by_one(self, appends: Sequence[StagedAppend]) -> tuple[int, OSError | None]:
+        for written, append in enumerate(appends):
             try:
-                self._append_run([append])
+                self._append([append])
             except OSError as error:
                 self._truncate_torn_tail(error)
                 return written, error
-        return len(run), None
+        return len(appends), None
 
     def _truncate_torn_tail(self, error: OSError) -> None:
         """Remove the bytes that a failed write left, because a partial batch must never be readable
@@ -113,14 +103,6 @@ class LogWriter:
             files.segments.active.store.truncate_torn_tail()
         except OSError as failure:
             raise files.directory.health.fail("truncating a torn tail", failure) from failure
-
-    def _note_written(self, append: StagedAppend) -> None:
-        files = self._files
-        for batch in append.batches:
-            if batch.producer is not None:
-                files.producers.put(*batch.producer)
-        self.unflushed_bytes += append.size_bytes
-        files.written_end_offset = append.end_offset
 
     # -- syncing ---------------------------------------------------------------------------------
     def sync(self) -> None:
@@ -152,10 +134,7 @@ class LogWriter:
         generation = files.generation
         rolled = len(segments.all) > 1 and segments.active.base_offset > files.recovery_point
         wanted = move_recovery_point or rolled
-        if wanted:
-            target, producers = files.written_state()
-        else:
-            target, producers = files.written_end_offset, ProducerTable()
+        target, producers = files.written_state() if wanted else (files.written_end_offset, None)
         try:
             segments.sync()
             files.directory.new_folders.sync()
@@ -167,7 +146,7 @@ class LogWriter:
         if generation != files.generation and target > files.written_end_offset:
             return
         files.synced_end_offset = max(files.synced_end_offset, target)
-        if wanted and target > files.recovery_point:
+        if producers is not None and target > files.recovery_point:
             try:
                 segments.flush_indexes()
                 files.snapshots.write(target, producers, first=files.start_offset)

@@ -51,16 +51,20 @@ class SegmentList:
         segments = self.all
         return segments[max(0, bisect_right(segments, offset, key=_base) - 1)]
 
-    def must_roll(self, append: StagedAppend, pending_bytes: int, config: LogConfig) -> bool:
-        """Return True if the append needs a new segment once ``pending_bytes`` have been written to
-        the active one. An append never spans two segments, so truncating one file can undo it."""
-        active = self.active
-        size = active.size + pending_bytes
-        if size == 0:
-            return False
-        first = active.first_append_ms
-        aged = first is not None and append.append_timestamp_ms - first >= config.segment_ms
-        return aged or size + append.size_bytes > config.segment_bytes
+    def fitting(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
+        """Return how many of the leading appends can be written before the active segment must be
+        rolled. An append never spans two segments, so truncating one file can undo it."""
+        active = self.all[-1]
+        size, first_ms, count = active.tail.position, active.first_append_ms, 0
+        for append in appends:
+            aged = (
+                first_ms is not None and append.append_timestamp_ms - first_ms >= config.segment_ms
+            )
+            if size and (aged or size + append.size_bytes > config.segment_bytes):
+                break
+            size += append.size_bytes
+            count += 1
+        return count
 
     def roll(self) -> None:
         """Roll the active segment: begin a new one at its end offset.

@@ -19,25 +19,23 @@ class IncomingBatch(NamedTuple):
     header: BatchHeader
 
 
-class StagedBatch(NamedTuple):
+class StagedBatch(Struct, frozen=True, gc=False):
     """A batch with its assigned offsets, the bytes to write, and the fields that the indexes
     need."""
 
     base_offset: int
     next_offset: int
-    # The size in the segment file, including the frame's tag and length.
-    frame_bytes: int
+    # The bytes to write: the batch with the tag and length of its frame.
+    frame: bytes
     max_timestamp_ms: int
     append_timestamp_ms: int
-    leader_epoch: int
-    # The bytes to write, in order.
-    buffers: tuple[bytes | memoryview, ...]
-    # The producer id and the producer's state after this batch. None if it is not idempotent.
-    producer: tuple[int, ProducerState] | None
+    producer_id: int
+    # The producer's state after this batch. None if it is not idempotent.
+    producer: ProducerState | None
     is_kafka: bool
 
 
-class StagedAppend(Struct, frozen=True):
+class StagedAppend(Struct, frozen=True, gc=False):
     """Batches of one partition that are appended together or not at all."""
 
     key: LogKey
@@ -50,7 +48,9 @@ class StagedAppend(Struct, frozen=True):
     append_timestamp_ms: int
     # The size in the segment file.
     size_bytes: int
-    batches: tuple[StagedBatch, ...]
+    batches: list[StagedBatch]
+    # True if any batch wraps a Kafka batch.
+    has_kafka: bool
 
 
 # Called once per append, on the event loop, with the log's synced end offset and the error, if any.

@@ -106,6 +106,8 @@ class DirectoryConfig(Struct, frozen=True):
     background_flush_interval_ms: int = 5_000
     # Appends are rejected while this many bytes are waiting for the disk.
     waiting_bytes_max: int = 256 * _MIB
+    # The memory for the newest batches of all logs, which readers then get without a file read.
+    recent_bytes_max: int = 8 * _MIB
     # How long the log of a deleted topic is kept before its files are removed.
     deleted_log_keep_ms: int = 0
     # The maximum number of open segment files. Idle files are closed, and reopened on demand.

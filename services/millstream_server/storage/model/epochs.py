@@ -29,6 +29,8 @@ class EpochHistory:
 
     def __init__(self, entries: Iterable[EpochStart] = ()) -> None:
         self._entries: tuple[EpochStart, ...] = ()
+        #: The latest epoch, or None if the log has never had a leader.
+        self.latest: int | None = None
         for epoch, start_offset in entries:
             self.assign(epoch, start_offset)
 
@@ -36,11 +38,6 @@ class EpochHistory:
     def entries(self) -> tuple[EpochStart, ...]:
         """All entries, ascending."""
         return self._entries
-
-    @property
-    def latest(self) -> int | None:
-        """The latest epoch, or None if the log has never had a leader."""
-        return self._entries[-1].epoch if self._entries else None
 
     def assign(self, epoch: int, start_offset: int) -> bool:
         """Begin an epoch at an offset. Returns False if it is already the latest epoch.
@@ -55,14 +52,15 @@ class EpochHistory:
             if epoch < last.epoch:
                 raise ValueError(f"leader epoch {epoch} is older than the latest, {last.epoch}")
         kept = tuple(entry for entry in self._entries if entry.start_offset < start_offset)
-        self._entries = (*kept, EpochStart(epoch, start_offset))
+        self._keep((*kept, EpochStart(epoch, start_offset)))
         return True
 
     def epoch_of(self, offset: int) -> int | None:
         """Return the epoch in which an offset was written, or None if that is no longer known."""
-        starts = [entry.start_offset for entry in self._entries]
-        index = bisect_right(starts, offset) - 1
-        return self._entries[index].epoch if index >= 0 else None
+        for epoch, start_offset in reversed(self._entries):
+            if start_offset <= offset:
+                return epoch
+        return None
 
     def end_of(self, epoch: int, log_end_offset: int) -> EpochEnd | None:
         """Return the largest epoch that is at most ``epoch``, with its end offset (KIP-279,
@@ -79,9 +77,7 @@ class EpochHistory:
         """Drop the epochs that begin at or above the new log end offset (KAFKA-10706). Returns True
         if there were any."""
         kept = tuple(entry for entry in self._entries if entry.start_offset < end_offset)
-        changed = kept != self._entries
-        self._entries = kept
-        return changed
+        return self._keep(kept)
 
     def truncate_start(self, start_offset: int) -> bool:
         """Drop the epochs that end at or below the new log start offset. The epoch that contains
@@ -96,14 +92,19 @@ class EpochHistory:
             kept = (first, *self._entries[index + 1 :])
         else:
             kept = self._entries[index:]
-        changed = kept != self._entries
-        self._entries = kept
+        return self._keep(kept)
+
+    def _keep(self, entries: tuple[EpochStart, ...]) -> bool:
+        """Replace the entries, and return True if they have changed."""
+        changed = entries != self._entries
+        self._entries = entries
+        self.latest = entries[-1].epoch if entries else None
         return changed
 
     def copy(self) -> "EpochHistory":
         """Return an independent copy."""
         copied = EpochHistory()
-        copied._entries = self._entries
+        copied._keep(self._entries)
         return copied
 
     def dump(self) -> bytes:

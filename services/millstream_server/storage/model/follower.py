@@ -10,14 +10,15 @@ their leader epochs must never decrease. A new epoch must be durable before its 
         writer.submit(log, log.stage_as_follower(run.batches), done)
 """
 
-from typing import NamedTuple
+from msgspec import Struct
 
-from millstream.record import CorruptBatchError, iterate_frames, parse_header, verify_batch
+from millstream.record import CorruptBatchError, parse_header, verify_batch
+from millstream.record.batch import read_frame
 from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.errors import MalformedAppendError
 
 
-class EpochRun(NamedTuple):
+class EpochRun(Struct, frozen=True):
     """Consecutive batches of one leader epoch."""
 
     epoch: int
@@ -29,9 +30,11 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
     MalformedAppendError."""
     runs: list[EpochRun] = []
     epoch = -1 if latest_epoch is None else latest_epoch
+    position, size = 0, len(data)
     try:
-        for frame in iterate_frames(data):
-            batch = data[frame.batch_start : frame.end]
+        while position < size:
+            _, start, position = read_frame(data, position, size)
+            batch = data[start:position]
             header = parse_header(batch)
             verify_batch(batch, header)
             if header.base_offset != end_offset:
@@ -47,7 +50,7 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
                 epoch = header.leader_epoch
                 runs.append(EpochRun(epoch, []))
             runs[-1].batches.append(IncomingBatch(batch, header))
-            end_offset = header.next_offset
+            end_offset += header.last_offset_delta + 1
     except CorruptBatchError as error:
         raise MalformedAppendError(f"the leader sent a corrupt batch: {error}") from None
     return runs

@@ -1,7 +1,7 @@
 """The state of idempotent producers in a log, and the decision about their next batch.
 
 The state depends only on the appended batches (invariant 22). Every batch of a producer goes
-through ``apply``: on the leader, on followers and during recovery. ``check`` does not change the
+through ``advance``: on the leader, on followers and during recovery. ``check`` does not change the
 state, and decides as follows (invariant 21)::
 
     exact (first, last) sequence of one of the last five batches  → DUPLICATE_HIT with its offset
@@ -19,11 +19,14 @@ Batches from Kafka producers follow Kafka's rules: an unknown producer may begin
 number. A batch below the last five may therefore never have been stored, and is OUT_OF_ORDER.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from millstream.record import BatchHeader
+from millstream.record.batch import ATTRIBUTE_KAFKA
 
 SEQUENCE_MODULUS = 1 << 31
 BATCHES_KEPT = 5
@@ -50,7 +53,7 @@ class Verdict(NamedTuple):
     append_timestamp_ms: int | None = None
 
 
-class AppendedBatch(NamedTuple):
+class AppendedBatch(Struct, frozen=True, gc=False):
     """One of a producer's most recent batches."""
 
     first_sequence: int
@@ -60,7 +63,7 @@ class AppendedBatch(NamedTuple):
     append_timestamp_ms: int
 
 
-class ProducerState(NamedTuple):
+class ProducerState(Struct, frozen=True, gc=False):
     """A producer's epoch and its most recent batches, oldest first. There is at least one batch."""
 
     epoch: int
@@ -79,17 +82,13 @@ _OUT_OF_ORDER = Verdict(Decision.OUT_OF_ORDER)
 _INVALID_EPOCH = Verdict(Decision.INVALID_EPOCH)
 
 
-def _follows(state: ProducerState, first_sequence: int) -> bool:
-    return first_sequence == (state.batches[-1].last_sequence + 1) % SEQUENCE_MODULUS
-
-
 def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = False) -> Verdict:
     """Check a batch against its producer's state. If ``expired`` is set, only the state's epoch is
     used."""
-    if not header.is_kafka:
+    if not header.attributes & ATTRIBUTE_KAFKA:
         return _by_sequence(state, header, expired)
     verdict = _by_sequence(state, header, False)
-    if verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
+    if verdict is not _APPEND and verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
         return _APPEND if state is None or expired else _OUT_OF_ORDER
     return verdict
 
@@ -102,12 +101,17 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
         return _APPEND if sequence == 0 else _UNKNOWN_PRODUCER
     if header.producer_epoch > state.epoch:
         return _APPEND if sequence == 0 else _OUT_OF_ORDER
-    if _follows(state, sequence):
+    if sequence == (state.batches[-1].last_sequence + 1) % SEQUENCE_MODULUS:
         return _APPEND
     last = header.last_sequence
     for batch in state.batches:
         if batch.first_sequence == sequence and batch.last_sequence == last:
-            return Verdict(Decision.DUPLICATE_HIT, *batch[2:])
+            return Verdict(
+                Decision.DUPLICATE_HIT,
+                batch.base_offset,
+                batch.last_offset,
+                batch.append_timestamp_ms,
+            )
     # Sequence numbers wrap, so the shorter distance decides whether the batch is before or after
     # the known batches.
     behind = (state.batches[0].first_sequence - last) % SEQUENCE_MODULUS
@@ -119,31 +123,6 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     if 0 < behind < ahead and not complete:
         return _DUPLICATE
     return _OUT_OF_ORDER
-
-
-def advance(
-    state: ProducerState | None,
-    header: BatchHeader,
-    base_offset: int,
-    append_timestamp_ms: int,
-) -> ProducerState:
-    """Return the producer's state after a batch was appended at ``base_offset``.
-
-    If the batch's sequence number does not follow the last batch, the earlier batches are dropped,
-    because the state must match the log.
-    """
-    # The modulus clears the flag bit of ``timestamp_types.py``.
-    sequence = header.base_sequence % SEQUENCE_MODULUS
-    batch = AppendedBatch(
-        sequence,
-        header.last_sequence,
-        base_offset,
-        base_offset + header.last_offset_delta,
-        append_timestamp_ms,
-    )
-    if state is None or state.epoch != header.producer_epoch or not _follows(state, sequence):
-        return ProducerState(header.producer_epoch, (batch,))
-    return ProducerState(state.epoch, (*state.batches[1 - BATCHES_KEPT :], batch))
 
 
 class ProducerTable:
@@ -168,7 +147,7 @@ class ProducerTable:
         return self._states.get(producer_id)
 
     def put(self, producer_id: int, state: ProducerState) -> None:
-        """Replace the state of a producer with a result of ``advance``."""
+        """Replace the state of a producer."""
         self._states[producer_id] = state
 
     def check(self, header: BatchHeader, *, expired: bool = False) -> Verdict:
@@ -178,36 +157,52 @@ class ProducerTable:
         return decide(self._states.get(header.producer_id), header, expired=expired)
 
     def check_all(
-        self, headers: Sequence[BatchHeader], expired: Iterable[int] = ()
+        self, headers: Sequence[BatchHeader], expired: Container[int] = ()
     ) -> list[Verdict]:
         """Check batches as if they were appended in order, without changing the state."""
-        expired_ids = set(expired)
-        ahead: dict[int, ProducerState] = {}
+        if len(headers) == 1:
+            return [self.check(headers[0], expired=headers[0].producer_id in expired)]
+        ids = {header.producer_id for header in headers} & self._states.keys()
+        ahead = ProducerTable({producer_id: self._states[producer_id] for producer_id in ids})
+        stale = {producer_id for producer_id in ids if producer_id in expired}
         verdicts = []
         for header in headers:
-            producer_id = header.producer_id
-            state = ahead.get(producer_id)
-            if producer_id == 0:
-                verdict = _APPEND
-            elif state is not None:
-                verdict = decide(state, header)
-            else:
-                verdict = self.check(header, expired=producer_id in expired_ids)
-            if verdict.decision is Decision.APPEND and producer_id:
-                ahead[producer_id] = advance(state or self.get(producer_id), header, 0, 0)
-            verdicts.append(verdict)
+            verdicts.append(ahead.check(header, expired=header.producer_id in stale))
+            if verdicts[-1] is _APPEND and header.producer_id:
+                ahead.advance(header, 0, 0)
+                stale.discard(header.producer_id)
         return verdicts
+
+    def advance(
+        self, header: BatchHeader, base_offset: int, append_timestamp_ms: int
+    ) -> ProducerState:
+        """Record that an idempotent producer's batch was appended at ``base_offset``, and return
+        the producer's new state.
+
+        If the batch's sequence number does not follow the last batch, the earlier batches are
+        dropped, because the state must match the log.
+        """
+        # The modulus clears the flag bit of ``timestamp_types.py``.
+        first, delta = header.base_sequence % SEQUENCE_MODULUS, header.last_offset_delta
+        last = (first + delta) % SEQUENCE_MODULUS
+        batch = AppendedBatch(first, last, base_offset, base_offset + delta, append_timestamp_ms)
+        epoch, state = header.producer_epoch, self._states.get(header.producer_id)
+        if (
+            state is not None
+            and state.epoch == epoch
+            and first == (state.batches[-1].last_sequence + 1) % SEQUENCE_MODULUS
+        ):
+            state = ProducerState(epoch, (*state.batches[1 - BATCHES_KEPT :], batch))
+        else:
+            state = ProducerState(epoch, (batch,))
+        self._states[header.producer_id] = state
+        return state
 
     def apply(self, header: BatchHeader) -> None:
         """Update the state for a stored batch, whose header contains its offsets and append
         time."""
         if header.producer_id:
-            self._states[header.producer_id] = advance(
-                self._states.get(header.producer_id),
-                header,
-                header.base_offset,
-                header.append_timestamp_ms,
-            )
+            self.advance(header, header.base_offset, header.append_timestamp_ms)
 
     def before(self, offset: int) -> "ProducerTable":
         """Return the producer state as of an offset, as far as the remembered batches reach

@@ -10,10 +10,11 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from threading import Lock
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream_server.runtime.system.interfaces import File
-from millstream_server.storage.model.appends import StagedBatch
+from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
@@ -36,7 +37,7 @@ _HOPS_MAX = 512
 _REBUILT_INTERVAL_BYTES = 4096
 
 
-class Tail(NamedTuple):
+class Tail(Struct, frozen=True, gc=False):
     """The end of the bytes that readers may see."""
 
     next_offset: int
@@ -111,57 +112,53 @@ class Segment:
         self._files.sync_directory(self._folder)
 
     # -- writing -----------------------------------------------------------------------------
-    def append(self, batches: Sequence[StagedBatch], index_interval: int) -> None:
-        """Append batches. After an OSError none of them is readable, and the caller must call
-        ``store.truncate_torn_tail``."""
-        buffers = [buffer for batch in batches for buffer in batch.buffers]
-        self.store.append(buffers, sum(batch.frame_bytes for batch in batches))
-        tail = self.tail
-        positions, bases = self._recent
-        for batch in batches:
-            self.note(
-                OffsetEntry(batch.base_offset, tail.position),
-                batch.max_timestamp_ms,
-                batch.append_timestamp_ms,
-                index_interval,
-            )
-            positions.append(tail.position)
-            bases.append(batch.base_offset)
-            tail = Tail(batch.next_offset, tail.position + batch.frame_bytes)
-        self.tail = tail
-        if len(bases) > _RECENT_BATCHES_MAX:
-            half = _RECENT_BATCHES_MAX // 2
-            self._recent = (positions[-half:], bases[-half:])
-
-    def note(
-        self, entry: OffsetEntry, max_timestamp_ms: int, append_timestamp_ms: int, interval: int
-    ) -> None:
-        """Update the indexes and timestamps for the batch at ``entry``."""
-        if entry.position and entry.position - self._indexed_position >= interval:
-            self.offset_index.add(entry)
-            self.time_index.add(
-                TimeEntry(entry.offset, self.max_timestamp_ms, self.append_timestamp_ms)
-            )
-            self._indexed_position = entry.position
-        if max_timestamp_ms > self.max_timestamp_ms:
-            self.max_timestamp_ms = max_timestamp_ms
-        if append_timestamp_ms > self.append_timestamp_ms:
-            self.append_timestamp_ms = append_timestamp_ms
-        if self.first_append_ms is None:
-            self.first_append_ms = append_timestamp_ms
+    def append(self, appends: Sequence[StagedAppend], index_interval: int) -> None:
+        """Write appends with one system call. After an OSError none of them is readable, and the
+        caller must call ``store.truncate_torn_tail``."""
+        frames, size = [], 0
+        for append in appends:
+            size += append.size_bytes
+            for batch in append.batches:
+                frames.append(batch.frame)  # noqa: PERF401 - a generator would be slower
+        self.store.append(frames, size)
+        position = self.tail.position
+        for append in appends:
+            for batch in append.batches:
+                self._note(
+                    batch.base_offset,
+                    position,
+                    batch.max_timestamp_ms,
+                    batch.append_timestamp_ms,
+                    index_interval,
+                )
+                position += len(batch.frame)
+        self.tail = Tail(appends[-1].end_offset, position)
 
     def note_placed(self, placed: PlacedBatch, interval: int) -> None:
         """Update indexes, timestamps, latest positions and tail for a batch found in the file."""
         header = placed.header
-        entry = OffsetEntry(header.base_offset, placed.position)
-        self.note(entry, header.max_timestamp_ms, header.append_timestamp_ms, interval)
+        times_ms = header.max_timestamp_ms, header.append_timestamp_ms
+        self._note(header.base_offset, placed.position, *times_ms, interval)
+        self.tail = Tail(header.next_offset, placed.end)
+
+    def _note(self, offset: int, position: int, max_ms: int, append_ms: int, interval: int) -> None:
+        """Update the indexes, the timestamps and the latest positions for one batch."""
+        if position - self._indexed_position >= interval and position:
+            self.offset_index.add(OffsetEntry(offset, position))
+            self.time_index.add(TimeEntry(offset, self.max_timestamp_ms, self.append_timestamp_ms))
+            self._indexed_position = position
+        if max_ms > self.max_timestamp_ms:
+            self.max_timestamp_ms = max_ms
+        if append_ms > self.append_timestamp_ms:
+            self.append_timestamp_ms = append_ms
+        if self.first_append_ms is None:
+            self.first_append_ms = append_ms
         positions, bases = self._recent
-        positions.append(placed.position)
-        bases.append(header.base_offset)
+        positions.append(position)
+        bases.append(offset)
         if len(bases) > _RECENT_BATCHES_MAX:
             half = _RECENT_BATCHES_MAX // 2
             self._recent = (positions[-half:], bases[-half:])
-        self.tail = Tail(header.next_offset, placed.end)
 
     def finish(self) -> None:
         """Write the indexes of a segment that will receive no more appends."""

@@ -65,9 +65,23 @@ class Store:
     def writable(self) -> Iterator[File]:
         """Provide the file for writing. It is reopened if necessary, and stays open during this
         context. Raises OSError, with EBADF after ``retire``."""
+        file = self._enter()
+        try:
+            yield file
+        finally:
+            self._leave(file)
+
+    def _enter(self) -> File:
+        """Return the file for writing. The caller must pass it to ``_leave`` afterwards."""
         with self._lock:
-            kept = self._file
-        opened = self._files.open(self.path) if kept is None and self.is_open else None
+            if self._file is not None and self.is_open:
+                self._users += 1
+                self.used = True
+                return self._file
+        return self._reopen()
+
+    def _reopen(self) -> File:
+        opened = self._files.open(self.path) if self.is_open else None
         with self._lock:
             if not self.is_open or (self._file is None and opened is None):
                 if opened is not None:
@@ -82,20 +96,20 @@ class Store:
             assert file is not None
             self._users += 1
             self.used = True
-        try:
-            if opened is not None:
-                self._files.keeps_open(self)
-            yield file
-        finally:
-            self._leave(file)
+        if opened is not None:
+            self._files.keeps_open(self)
+        return file
 
     def append(self, buffers: Sequence[bytes | memoryview], size: int) -> None:
         """Append ``size`` bytes. After an OSError, the caller must call ``truncate_torn_tail``."""
-        with self.writable() as file:
+        file = self._enter()
+        try:
             self._torn = True
             file.write(self.size, buffers)
             self.size += size
             self._torn = False
+        finally:
+            self._leave(file)
 
     @property
     def reserved_bytes(self) -> int:
@@ -106,7 +120,7 @@ class Store:
         """Preallocate as many bytes as the file already has, up to ``ahead_max``. Does nothing
         while at least half of that amount is still preallocated."""
         ahead = min(ahead_max, self.size)
-        if ahead >= _RESERVE_FROM_BYTES and self.reserved_bytes < ahead // 2:
+        if ahead >= _RESERVE_FROM_BYTES and self._allocated - self.size < ahead // 2:
             begin, end = self.size + self.reserved_bytes, self.size + ahead
             with self.writable() as file:
                 file.allocate(begin, end - begin)
@@ -136,8 +150,11 @@ class Store:
         """Sync all written bytes with fdatasync. Raises OSError, which is fatal (invariant 32)."""
         target = self.size
         if self.synced_size < target:
-            with self.writable() as file:
+            file = self._enter()
+            try:
                 file.sync()
+            finally:
+                self._leave(file)
             self.synced_size = target
 
     def release_reserve(self) -> None:

@@ -13,9 +13,9 @@ async def test_batches_beyond_the_credit_are_not_kept_in_memory(broker: BrokerNo
     for partition in range(PARTITIONS):
         request = pb.PublishRequest(topic="logs", partition=partition, records=[record])
         await broker.stub.Publish(request, timeout=10)
-    stream = FetchStream(broker.app.replicas, "test")
+    stream = FetchStream(broker.app.replicas, None)
     positions = [pb.FetchPosition(topic_id=topic_id, partition=n) for n in range(PARTITIONS)]
-    stream.handle(pb.FetchRequest(positions=positions, credit_bytes=7000))
+    stream._handle(pb.FetchRequest(positions=positions, credit_bytes=7000))
     for _ in range(PARTITIONS):
         message = stream._next_message()
         assert message is not None
@@ -24,6 +24,6 @@ async def test_batches_beyond_the_credit_are_not_kept_in_memory(broker: BrokerNo
         assert stream._next_message() is None
         assert all(cursor.loaded is None for cursor in stream._cursors.values())
         taken = [pb.FetchedPartition(batches=entry.batches).ByteSize() for entry in entries]
-        stream.handle(pb.FetchRequest(credit_bytes=sum(taken)))
+        stream._handle(pb.FetchRequest(credit_bytes=sum(taken)))
     assert stream._next_message() is None
     stream._close()

@@ -115,7 +115,8 @@ def test_a_run_is_measured_as_its_batches_say(runs: list[list[bytes]], base: int
 
 
 def test_an_empty_run_stands_where_it_was_asked_for() -> None:
-    assert measure(b"", 7)[1:3] == (7, 7)
+    run = measure(b"", 7)
+    assert (run.first_offset, run.next_offset) == (7, 7)
 
 
 @settings(deadline=None)

@@ -39,7 +39,7 @@ def flush(node: BrokerNode) -> int:
 
 
 def spoil(node: BrokerNode) -> None:
-    segment = node.replica("logs", 1).log.files.segments.all[1]
+    segment = node.replica("logs", 1).log.segments.all[1]
     with open(segment.store.path, "r+b") as file:
         file.seek(segment.size // 2)
         file.write(b"rot")

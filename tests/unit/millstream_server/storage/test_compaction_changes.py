@@ -22,7 +22,7 @@ def test_a_cut_at_the_end_of_a_closed_segment_during_a_compaction() -> None:
         appender.append(keyed_batch([(b"a", b"%d" % number)]))
     appender.append(keyed_batch([(b"b", b"x" * 900)]))  # rolls a segment at offset 5
     log.flush()
-    assert log.files.segments.active.base_offset == 5
+    assert log.segments.active.base_offset == 5
     plan = log.plan_compaction(10_000, 5, all_in_sync=True)
     assert plan is not None
     compaction = log.compaction(plan, 10_000, 1000)
@@ -91,8 +91,8 @@ def test_retention_during_planning_does_not_take_the_log_offline() -> None:
     appender.directory.close()
     again = Appender(appender.files, config=config)
     log = again.log
-    second = log.files.segments.all[1].base_offset
-    segment = log.files.segments.all[0]
+    second = log.segments.all[1].base_offset
+    segment = log.segments.all[0]
     real = segment.load_times
 
     def load_times(end_offset: int) -> None:  # the directory's thread is faster
@@ -144,7 +144,7 @@ def test_a_refused_sync_does_not_leave_a_segment_that_replaces_others_later() ->
     for number in range(3):
         for _ in range(2):
             appender.append(keyed_batch([(b"%d" % number, b"x" * 700)]))
-        log.files.segments.roll()
+        log.segments.roll()
     appender.append(keyed_batch([(b"z", b"1")]))
     log.flush()
     appender.files.faults.append(Fault("sync_directory", appender.folder, ENOSPC, times=1))
@@ -176,7 +176,7 @@ def test_trash_does_not_take_a_segment_that_is_in_use() -> None:
     appender.append(keyed_batch([(b"c", b"new")]), epoch=2)
     while appender.directory.trash.free_some():
         pass
-    assert appender.files.exists(log.files.segments.active.store.path)
+    assert appender.files.exists(log.segments.active.store.path)
 
 
 def test_a_refused_replacement_leaves_no_temporary_file() -> None:
@@ -194,7 +194,7 @@ def test_retention_during_a_compaction_does_not_end_it() -> None:
     plan = log.plan_compaction(10_000, log.written_end_offset, all_in_sync=True)
     assert plan is not None
     compaction = log.compaction(plan, 10_000, 1000)
-    log.delete_before(log.files.segments.all[1].base_offset)
+    log.delete_before(log.segments.all[1].base_offset)
     while not compaction.is_done:
         done = log.compact_some(compaction)
         if done is not None:

@@ -29,7 +29,7 @@ def filled(config: LogConfig = CONFIG, *, flushed: bool = True) -> Appender:
 
 
 def bases(appender: Appender) -> list[int]:
-    return [segment.base_offset for segment in appender.log.files.segments.all]
+    return [segment.base_offset for segment in appender.log.segments.all]
 
 
 def path_of(appender: Appender, base: int) -> str:

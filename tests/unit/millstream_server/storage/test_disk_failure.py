@@ -164,14 +164,12 @@ def test_page_cache_appends_are_undone_as_well() -> None:
     appender = filled(FlushMode.PAGE_CACHE)
     fill_disk(appender, 100)
     log = appender.log
-    staged = log.stage([make_batch((BIG,))], 1, 1000)
-    assert log.can_write_now
-    with pytest.raises(DiskFullError):
-        appender.writer.write_now(log, staged)
-    assert (log.end_offset, log.in_flight) == (3, 0)
+    appender.stage(make_batch((BIG,)))
+    appender.submit(make_batch((b"behind",)))
+    assert [type(error) for error in appender.errors] == [DiskFullError, DiskFullError]
+    assert (log.end_offset, log.in_flight, appender.writer.waiting_bytes) == (3, 0, 0)
     fill_disk(appender, 1 << 20)
-    staged = log.stage([make_batch((BIG,))], 1, 1000)
-    appender.writer.write_now(log, staged)
+    appender.submit(make_batch((BIG,)))
     assert log.written_end_offset == 4
 
 

@@ -14,7 +14,7 @@ def test_the_append_that_reaches_flush_messages_is_synced():
     appender, synced = cached(flush_messages=3), []
     for _ in range(7):
         appender.submit()
-        assert appender.log.can_write_now == bool(appender.log.end_offset % 3)
+        assert bool(appender.executor.jobs) == (appender.log.end_offset % 3 == 0)
         appender.executor.run()
         synced.append(appender.log.synced_end_offset)
     assert synced == [0, 0, 3, 3, 3, 6, 6]

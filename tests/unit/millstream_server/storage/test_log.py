@@ -69,7 +69,7 @@ def test_every_read_begins_with_the_batch_that_holds_the_offset(config: LogConfi
             assert len(data) <= bytes_max or len(found) == 1
             follows = holder + len(found)
             room = follows < len(starts) and len(data) + sizes[follows] <= bytes_max
-            segment_end = any(s.base_offset == boundaries[follows] for s in log.files.segments.all)
+            segment_end = any(s.base_offset == boundaries[follows] for s in log.segments.all)
             assert not room or segment_end or boundaries[follows + 1] > limit
 
 
@@ -246,13 +246,9 @@ def test_page_cache_appends_count_as_written_at_once() -> None:
     appender = Appender(config=config)
     appender.append(make_batch())
     log = appender.log
-    appender.writer.write_now(log, log.stage([make_batch()], 1, 0))
-    assert (log.written_end_offset, log.synced_end_offset) == (2, 0)
     appender.submit()
-    staged = log.stage([make_batch()], 1, 0)
-    assert not log.can_write_now
-    with pytest.raises(LogBusyError):
-        log.write_now(staged)
+    assert not appender.executor.jobs
+    assert (log.written_end_offset, log.synced_end_offset) == (2, 0)
 
 
 def test_truncation_takes_epochs_producers_and_segments_back() -> None:
@@ -262,9 +258,9 @@ def test_truncation_takes_epochs_producers_and_segments_back() -> None:
         appender.append(make_batch(producer_id=6, base_sequence=number), epoch=epoch)
     log = appender.log
     expected = appender.read_all()
-    generation = log.files.generation
+    generation = log.generation
     assert log.truncate_to(15) == 15
-    assert log.files.generation > generation
+    assert log.generation > generation
     assert log.epochs.entries == ((1, 0),)
     assert appender.read_all() == expected[:15]
     assert log.recovery_point <= 15

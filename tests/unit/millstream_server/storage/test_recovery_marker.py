@@ -201,7 +201,7 @@ def test_a_read_during_the_renaming_reports_no_segment_as_missing() -> None:
         appender.append(make_batch())
     log = appender.log
     appender.files.rename(log.path, f"{log.path}.0.deleted")
-    log.files.is_moving = True
+    log.is_moving = True
     with pytest.raises(LogGoneError):
         log.read(0, 100, 40)
     assert log.failure is None

@@ -97,7 +97,7 @@ def test_segments_after_a_torn_one_are_removed() -> None:
     again = reopened(files)
     assert again.log.failure is None
     assert again.log.segment_count == 1
-    assert again.log.end_offset == appender.log.files.segments.all[1].base_offset - 1
+    assert again.log.end_offset == appender.log.segments.all[1].base_offset - 1
 
 
 def test_a_batch_written_after_a_sync_beyond_the_damage_proves_rot() -> None:
@@ -152,7 +152,7 @@ def test_a_missing_segment_below_the_recovery_point_is_rot() -> None:
     appender = Appender(config=LogConfig(preallocate_bytes=0, segment_bytes=1024))
     for _ in range(60):
         appender.append(make_batch())
-    bases = [segment.base_offset for segment in appender.log.files.segments.all]
+    bases = [segment.base_offset for segment in appender.log.segments.all]
     for base in (bases[0], bases[-1]):
         files = appender.files.copy()
         files.remove(segment_path(appender, base))
@@ -269,7 +269,7 @@ def test_rule_34_a_stop_during_a_cut_never_makes_a_healthy_log_count_as_rotten(
         appender.log.flush()
         if start:
             appender.log.delete_before(start)
-        assert len(appender.log.files.segments.all) == {0: 3, 3: 3, 4: 2, 12: 1}[start]
+        assert len(appender.log.segments.all) == {0: 3, 3: 3, 4: 2, 12: 1}[start]
         ended = runs_to_its_end(appender.files, operations, lambda one=appender: job(one.log))
         if seed is not None:
             appender.files.power_loss(Random(f"{seed}/{operations}"), 0.5)
@@ -297,7 +297,7 @@ def test_rule_7_wherever_a_restart_is_killed_the_log_ends_no_earlier_than_before
             appender.files.power_loss(Random(f"{seed}/{operations}"), 0.5 if seed else 0.0)
         log = Appender(appender.files).log
         assert log.end_offset in (12, offset)
-        restarted = log.files.segments.active.size == 0
+        restarted = log.segments.active.size == 0
         # The epochs must remain until the log has restarted, because the leader needs them to
         # detect divergence.
         assert log.epochs.latest or restarted

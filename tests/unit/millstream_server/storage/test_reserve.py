@@ -44,7 +44,7 @@ def test_a_closed_segment_frees_its_reserved_space() -> None:
     appender = appender_with(segment_bytes=500 * KIB)
     for _ in range(5):
         append(appender, 110)
-    closed = appender.log.files.segments.all[0]
+    closed = appender.log.segments.all[0]
     assert closed.store.reserved_bytes == 0
     with closed.store.reading() as file:
         assert file.reserved() == 0
@@ -56,7 +56,7 @@ def test_a_stop_or_the_next_start_frees_reserved_space(clean: bool) -> None:
     for _ in range(4):
         append(appender, 100)
     assert appender.log.reserved_bytes
-    path = appender.log.files.segments.active.store.path
+    path = appender.log.segments.active.store.path
     if clean:
         appender.directory.record_node_epoch(1)
         appender.directory.close()
@@ -71,7 +71,7 @@ def test_an_idle_log_whose_file_is_closed_frees_its_reserved_space() -> None:
     appender = appender_with()
     for _ in range(4):
         append(appender, 100)
-    store = appender.log.files.segments.active.store
+    store = appender.log.segments.active.store
     assert store.reserved_bytes
     assert store.close_if_idle()
     assert appender.files.open(store.path).reserved() == store.reserved_bytes == 0

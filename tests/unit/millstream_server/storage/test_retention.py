@@ -142,7 +142,7 @@ def test_records_are_deleted_up_to_any_offset_and_stay_so() -> None:
     expected = appender.read_all()
     assert appender.log.delete_before(17) == 17
     assert appender.log.delete_before(5) == 17
-    assert appender.log.files.segments.all[0].base_offset <= 17
+    assert appender.log.segments.all[0].base_offset <= 17
     with pytest.raises(OffsetOutOfRangeError):
         appender.log.delete_before(41)
     appender.files.power_loss()
@@ -167,7 +167,7 @@ def test_segments_also_roll_by_age() -> None:
     appender = Appender(config=LogConfig(preallocate_bytes=0, segment_ms=1000))
     for now in (0, 500, 999, 1000, 1500, 2001):
         appender.append(make_batch(), now_ms=now)
-    assert [segment.base_offset for segment in appender.log.files.segments.all] == [0, 3, 5]
+    assert [segment.base_offset for segment in appender.log.segments.all] == [0, 3, 5]
 
 
 def test_page_cache_logs_are_synced_in_the_background() -> None:
@@ -197,7 +197,7 @@ def test_a_read_of_records_that_retention_has_just_removed_is_refused() -> None:
     log.delete_before(5)
     # Simulate a reader that was delayed between checking the log start offset and choosing a
     # segment.
-    log.files.start_offset = seen_start
+    log.start_offset = seen_start
     with pytest.raises(OffsetOutOfRangeError):
         log.read(0, 1000, 9)
 

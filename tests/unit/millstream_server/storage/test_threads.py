@@ -14,6 +14,7 @@ from millstream_server.runtime.system.production import (
     ThreadExecutor,
     ThreadTeam,
 )
+from millstream_server.runtime.system.soon import Soon
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import DirectoryConfig, FlushMode, LogConfig
@@ -69,7 +70,7 @@ async def test_reads_are_correct_during_appends_rolls_and_retention(
     )  # fmt: skip
     log = directory.create_log(TOPIC_ID, 0, config)
     begin_epoch(directory, log, 1)
-    writer = DirectoryWriter(directory, executor)
+    writer = DirectoryWriter(directory, executor, Soon().add)
     readers = [asyncio.create_task(asyncio.to_thread(read_until_the_end, log, n)) for n in range(2)]
     failures: list[object] = []
 
@@ -78,10 +79,7 @@ async def test_reads_are_correct_during_appends_rolls_and_retention(
 
     for number in range(APPENDS):
         staged = log.stage([make_batch((b"%d" % number * 20,))], 1, number)
-        if log.can_write_now:
-            writer.write_now(log, staged)
-        else:
-            writer.submit(log, staged, done)
+        writer.submit(log, staged, done)
         if number % 50 == 0:
             writer.run(log, lambda: log.retain(0, log.written_end_offset), done)
             writer.run(log, log.flush, done)
@@ -107,7 +105,7 @@ async def test_many_logs_are_synced_and_recovered_at_once(tmp_path: Path) -> Non
     first = directory()
     first.open()
     executor = ThreadExecutor("log-directory", asyncio.get_running_loop())
-    writer = DirectoryWriter(first, executor)
+    writer = DirectoryWriter(first, executor, Soon().add)
     errors: list[object] = []
     for number in range(40):
         log = first.create_log(TOPIC_ID, number, LogConfig())

@@ -78,7 +78,7 @@ def test_a_file_that_cannot_be_removed_does_not_delay_others() -> None:
 def test_a_read_of_a_segment_that_is_being_removed_is_refused_and_reports_no_damage() -> None:
     appender = filled()
     files, log = appender.files, appender.log
-    path = log.files.segments.all[0].store.path
+    path = log.segments.all[0].store.path
 
     def overtake(operation: str) -> None:
         if operation == "read":  # the file is open
@@ -95,7 +95,7 @@ def test_a_read_of_a_segment_that_is_being_removed_is_refused_and_reports_no_dam
 def test_a_search_by_time_continues_after_a_segment_that_is_being_removed() -> None:
     appender = filled()
     files, log = appender.files, appender.log
-    path = log.files.segments.all[0].store.path
+    path = log.segments.all[0].store.path
 
     def overtake(operation: str) -> None:
         if operation == "read":

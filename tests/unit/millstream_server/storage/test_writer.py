@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import StorageError, WriterOverloadedError
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
@@ -25,6 +25,57 @@ def test_all_waiting_appends_are_one_write_and_one_sync() -> None:
     writes = [path for name, path in appender.files.operations if name == "write"]
     assert len([path for path in writes if path.endswith(".log")]) == 2
     assert appender.acknowledged == [(n, n + 1) for n in range(52)]
+
+
+def page_cache_appender(**config) -> Appender:
+    appender = Appender(
+        config=LogConfig(preallocate_bytes=0, flush_mode=FlushMode.PAGE_CACHE, **config)
+    )
+    appender.append(make_batch())
+    appender.files.operations.clear()
+    return appender
+
+
+def test_the_page_cache_appends_of_an_iteration_are_one_write_without_the_thread() -> None:
+    appender = page_cache_appender()
+    for _ in range(50):
+        appender.stage()
+    assert len(appender.acknowledged) == 1
+    appender.executor.end_iteration()
+    assert appender.acknowledged == [(n, n + 1) for n in range(51)]
+    assert [name for name, path in appender.files.operations if path.endswith(".log")] == ["write"]
+    assert not appender.executor.jobs
+
+
+def test_a_job_sees_the_page_cache_appends_that_were_submitted_before_it() -> None:
+    appender, seen = page_cache_appender(), []
+    log = appender.log
+    appender.stage()
+    appender.writer.run(log, lambda: log.written_end_offset, lambda end, _: seen.append(end))
+    appender.executor.run()
+    assert seen == [2]
+
+
+def test_a_page_cache_append_waits_for_earlier_appends_on_the_thread() -> None:
+    appender = page_cache_appender()
+    appender.stage()
+    appender.writer.run(appender.log, appender.log.flush, lambda *_: None)
+    appender.submit()
+    assert appender.log.written_end_offset == 1
+    idle = []
+    appender.writer.when_idle(lambda: idle.append(len(appender.acknowledged)))
+    appender.executor.run()
+    assert appender.acknowledged == [(0, 1), (1, 2), (2, 3)]
+    assert idle == [3]
+
+
+def test_an_append_that_needs_a_sync_takes_earlier_page_cache_appends_along() -> None:
+    appender = page_cache_appender(flush_messages=3)
+    for _ in range(3):
+        appender.stage()
+    appender.executor.run()
+    assert appender.acknowledged == [(n, n + 1) for n in range(4)]
+    assert appender.log.synced_end_offset == 4
 
 
 def test_nothing_is_acknowledged_before_its_sync() -> None:

@@ -55,7 +55,7 @@ def report(
 
 
 def refused(outcomes: list[Outcome]) -> list[str]:
-    return [outcome.failure.reason if outcome.failure else "" for outcome in outcomes]
+    return [failure.reason if failure else "" for _, failure in outcomes]
 
 
 def test_a_new_replica_serves_nobody() -> None:
@@ -101,13 +101,13 @@ def test_in_fsync_mode_all_waits_for_the_sync() -> None:
     waiting = append(partition, 5)
     assert partition.written(15, 12) == []
     assert partition.high_watermark == 12
-    assert partition.written(15, 15) == [Outcome(waiting, None)]
+    assert partition.written(15, 15) == [(waiting, None)]
 
 
 def test_in_page_cache_mode_the_written_end_counts() -> None:
     partition = leading(replace(ALONE, flush_mode="page_cache"))
     waiting = append(partition, 5)
-    assert partition.written(15, 10) == [Outcome(waiting, None)]
+    assert partition.written(15, 10) == [(waiting, None)]
     assert partition.high_watermark == 15
 
 
@@ -115,10 +115,10 @@ def test_all_waits_for_every_in_sync_replica_and_leader_does_not() -> None:
     partition = leading(THREE)
     of_all = append(partition, 1)
     of_leader = append(partition, 1, acks_all=False)
-    assert partition.written(12, 12) == [Outcome(of_leader, None)]
+    assert partition.written(12, 12) == [(of_leader, None)]
     assert report(partition, 2, 5, 12, 12) == []
     assert report(partition, 3, 5, 12, 10) == []  # received, not synced
-    assert report(partition, 3, 5, 12, 11) == [Outcome(of_all, None)]
+    assert report(partition, 3, 5, 12, 11) == [(of_all, None)]
     assert partition.high_watermark == 11
 
 
@@ -147,7 +147,7 @@ def test_losing_leadership_fails_every_waiter_for_good() -> None:
     append(partition, 1, acks_all=False)
     outcomes = partition.follow(replace(THREE, leader_id=2, leader_epoch=6, partition_epoch=8))
     assert refused(outcomes) == ["NOT_LEADER", "NOT_LEADER"]
-    assert all(outcome.failure and outcome.failure.indeterminate for outcome in outcomes)
+    assert all(failure and failure.indeterminate for _, failure in outcomes)
     # A high watermark in a later epoch completes no request (invariant 11, acknowledgements).
     assert partition.written(12, 12) == []
     with pytest.raises(ServiceError, match="NOT_LEADER"):
@@ -183,8 +183,8 @@ def test_falling_below_the_minimum_fails_what_waits_as_indeterminate() -> None:
     append(partition, 1)
     outcomes = partition.update(replace(THREE, isr=(1,), partition_epoch=8))
     assert refused(outcomes) == ["NOT_ENOUGH_REPLICAS_AFTER_APPEND"]
-    assert outcomes[0].failure
-    assert outcomes[0].failure.indeterminate
+    [(_, failure)] = outcomes
+    assert failure.indeterminate
 
 
 def test_a_shrink_counts_when_the_image_has_it() -> None:
@@ -195,7 +195,7 @@ def test_a_shrink_counts_when_the_image_has_it() -> None:
     partition.propose_in_sync((1, 2))
     assert partition.high_watermark == 0
     outcomes = partition.update(replace(THREE, isr=(1, 2), partition_epoch=8))
-    assert outcomes == [Outcome(waiting, None)]
+    assert outcomes == [(waiting, None)]
 
 
 def test_a_joiner_counts_from_its_proposal() -> None:
@@ -224,7 +224,7 @@ def test_deadlines_fail_only_what_is_late() -> None:
     partition.await_ack(late)
     partition.await_ack(later)
     outcomes = partition.expire(100)
-    assert [outcome.append for outcome in outcomes] == [late]
+    assert [append for append, _ in outcomes] == [late]
     assert refused(outcomes) == ["TIMED_OUT"]
     assert partition.waiting == 1
 
@@ -238,8 +238,8 @@ def test_a_repeat_of_something_earlier_is_answered_before_what_is_later() -> Non
     newest = append(partition, 5)
     repeat = waiter(11)
     assert not partition.await_ack(repeat)
-    assert partition.written(15, 12) == [Outcome(repeat, None)]
-    assert partition.written(15, 15) == [Outcome(newest, None)]
+    assert partition.written(15, 12) == [(repeat, None)]
+    assert partition.written(15, 15) == [(newest, None)]
 
 
 def test_a_failed_append_is_taken_back_alone() -> None:
@@ -249,7 +249,7 @@ def test_a_failed_append_is_taken_back_alone() -> None:
     repeat = waiter(failed.last_offset)
     assert not partition.await_ack(repeat)
     full = ServiceError(Reason.DISK_FULL, "no room")
-    assert partition.truncate(15, full) == [Outcome(failed, full), Outcome(repeat, full)]
+    assert partition.truncate(15, full) == [(failed, full), (repeat, full)]
     assert partition.end_offset == 15
     assert not partition.forget(failed)
     assert partition.forget(kept)
@@ -368,7 +368,7 @@ def test_rule_21_a_repeat_waits_for_the_mark_like_the_append_itself() -> None:
     repeat = waiter(10)
     assert not partition.await_ack(repeat)
     report(partition, 2, 5, 11, 11)
-    assert report(partition, 3, 5, 11, 11) == [Outcome(first, None), Outcome(repeat, None)]
+    assert report(partition, 3, 5, 11, 11) == [(first, None), (repeat, None)]
 
 
 def test_rule_11_a_repeat_fails_with_the_leadership_that_accepted_it() -> None:

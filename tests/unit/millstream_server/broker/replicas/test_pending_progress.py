@@ -46,56 +46,60 @@ def woken() -> list[bool]:
 
 
 @pytest.fixture
-def progress(timers: Timers, woken: list[bool]) -> PendingProgress[str]:
-    return PendingProgress(timers.call_later, lambda: woken.append(True))
+def progress(timers, woken):
+    return PendingProgress(timers.call_later, 5, lambda: woken.append(True))
 
 
-def test_one_timer_serves_all_that_are_stale(
-    progress: PendingProgress[str], timers: Timers, woken: list[bool]
-) -> None:
-    for name in ("a", "b", "a"):
-        progress.note(name, 0.005)
+class Partition:
+    closed = False
+    progress_unknown = True
+
+
+def test_one_timer_serves_all_that_are_stale(progress, timers, woken):
+    a, b = Partition(), Partition()
+    for one in (a, b, a):
+        progress.note(one)
     assert timers.delays_s == [0.005]
     assert not progress.due
     timers.elapse()
     assert (progress.due, woken) == (True, [True])
-    assert progress.take() == ["a", "b"]
+    assert progress.take() == [a, b]
     assert not progress.due
     assert progress.take() == []
 
 
-def test_nobody_is_woken_for_what_records_told(
-    progress: PendingProgress[str], timers: Timers, woken: list[bool]
-) -> None:
-    progress.note("a", 0.005)
-    progress.note("b", 0.005)
-    progress.sent("a")
-    assert timers.running
-    progress.sent("b")
-    assert not timers.running
-    progress.sent("c")
+def test_the_stream_is_not_woken_if_records_have_carried_the_offsets(progress, timers, woken):
+    one = Partition()
+    progress.note(one)
+    one.progress_unknown = False
     timers.elapse()
     assert not woken
-    # It begins anew.
-    progress.note("a", 0.005)
+    one.progress_unknown = True
+    progress.note(one)
     timers.elapse()
     assert woken
 
 
-def test_what_becomes_stale_while_it_is_due_goes_along(
-    progress: PendingProgress[str], timers: Timers
-) -> None:
-    progress.note("a", 0.005)
+def test_partitions_that_are_current_or_closed_are_left_out(progress, timers):
+    current, closed, stale = Partition(), Partition(), Partition()
+    for one in (current, closed, stale):
+        progress.note(one)
+    current.progress_unknown, closed.closed = False, True
     timers.elapse()
-    progress.note("b", 0.005)
+    assert progress.take() == [stale]
+
+
+def test_what_becomes_stale_while_it_is_due_goes_along(progress, timers):
+    a, b = Partition(), Partition()
+    progress.note(a)
+    timers.elapse()
+    progress.note(b)
     assert not timers.running
-    assert progress.take() == ["a", "b"]
+    assert progress.take() == [a, b]
 
 
-def test_closed_it_wakes_nobody(
-    progress: PendingProgress[str], timers: Timers, woken: list[bool]
-) -> None:
-    progress.note("a", 0.005)
+def test_closed_it_wakes_nobody(progress, timers, woken):
+    progress.note(Partition())
     progress.close()
     timers.elapse()
     assert not woken

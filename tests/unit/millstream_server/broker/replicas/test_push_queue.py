@@ -118,20 +118,22 @@ async def test_who_starves_comes_back_with_the_next_credit(broker: Any) -> None:
     one = Partition("a")
     queue = queue_of(broker, one, credit=len(FRAME))
     assert names(queue, 2) == "a"
-    queue.wake.clear()
+    woken = []
+    queue.wake = lambda: woken.append(True)
     queue.offer(one)
-    assert not queue.wake.is_set()
+    assert not woken
     queue.grant(len(FRAME))
-    assert queue.wake.is_set()
+    assert woken
     assert names(queue, 2) == "a"
 
 
 async def test_credit_that_nobody_waits_for_wakes_nobody(broker: Any) -> None:
     queue = queue_of(broker, Partition("a", 1))
     assert names(queue, 2) == "a"
-    queue.wake.clear()
+    woken = []
+    queue.wake = lambda: woken.append(True)
     queue.grant(1000)
-    assert not queue.wake.is_set()
+    assert not woken
 
 
 async def test_who_is_removed_has_no_turn(broker: Any) -> None:

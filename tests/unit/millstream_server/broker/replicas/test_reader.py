@@ -24,7 +24,7 @@ NOT_FOR_CLIENTS = (
 ALLOWED_FUNCTIONS = {
     "broker/replicas/reader.py": {"end_offset"},
     # The replica notifies listeners, and a follower checks whether it has caught up.
-    "broker/replicas/replica.py": {"deliver", "_notify_followers", "truncated_offset"},
+    "broker/replicas/replica.py": {"deliver", "truncated_offset"},
     # These functions fill in the response field that reports the high watermark.
     "broker/replicas/push_queue.py": {"progress_unknown", "tell_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
@@ -72,9 +72,9 @@ async def test_an_end_offset_below_the_high_watermark_limits_reads_and_lookups(
     assert [record.offset for record in (await call.read()).records] == [0, 1]
     call.cancel()
 
-    stream = FetchStream(broker.app.replicas, "test")
+    stream = FetchStream(broker.app.replicas, None)
     position = pb.FetchPosition(topic_id=topic_id)
-    stream.handle(pb.FetchRequest(positions=[position], credit_bytes=1 << 20))
+    stream._handle(pb.FetchRequest(positions=[position], credit_bytes=1 << 20))
     (entry,) = pb.FetchResponse.FromString(stream._next_message() or b"").partitions
     assert (len(entry.batches), entry.high_watermark) == (2, 3)
     stream._close()

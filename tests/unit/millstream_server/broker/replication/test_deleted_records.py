@@ -473,7 +473,7 @@ async def test_rule_22_a_copy_of_a_log_without_records_knows_the_producers(
 
 def test_a_follower_that_runs_the_last_release_again_holds_nothing_up() -> None:
     followers = Followers()
-    followers.report(2, (7, 0), (5, 5), 5, 0)
+    followers.report(2, 7, 0, 5, 5, 5, 0)
     followers.begins_at(2, 0)
-    followers.report(2, (8, 0), (5, 5), 5, 0)  # a new registration, with no log start offset yet
+    followers.report(2, 8, 0, 5, 5, 5, 0)  # a new registration, with no log start offset yet
     assert followers.still_have([2], 3) == []

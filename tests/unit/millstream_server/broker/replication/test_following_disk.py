@@ -101,7 +101,7 @@ async def test_rule_34_damage_met_by_a_cut_counts_though_its_round_is_over(
     metadata.change_partition("logs", 0, leader_epoch=2, isr=(2,))
     begun = await begun_at(leader, 2)
     log = follower.replica("logs").log
-    await asyncio.to_thread(spoil_second_batch, Path(log.files.segments.active.store.path))
+    await asyncio.to_thread(spoil_second_batch, Path(log.segments.active.store.path))
     await hold_cut_behind(leader, follower, files, others, begun)
     metadata.change_partition("logs", 0, leader_epoch=3, leader_id=None, isr=(), elr=(2,))
     await leader.position(lambda one: one.leave)
@@ -118,7 +118,7 @@ async def test_rule_15_a_cut_that_found_no_room_for_the_recovery_point_is_tried_
     await follow_four_records(leader)
     metadata.change_partition("logs", 0, leader_epoch=2, isr=(2,))
     begun = await begun_at(leader, 2)
-    points = follower.replica("logs").log.files.directory.offsets
+    points = follower.replica("logs").log.directory.offsets
     save = points.save
     refused: list[bool] = []
 

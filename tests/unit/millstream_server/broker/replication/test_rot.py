@@ -42,9 +42,11 @@ async def produce(node: BrokerNode, *values: bytes, acks: Any = pb.ACKS_LEADER) 
     return result
 
 
-def spoil(node: BrokerNode, number: int) -> None:
+def spoil(node: BrokerNode, number: int, *, still_in_memory: bool = False) -> None:
     """Change a byte of a record in the file while the broker is running."""
-    [segment] = node.replica("logs").log.files.segments.all
+    if not still_in_memory:
+        node.replica("logs").log._recent.clear()
+    [segment] = node.replica("logs").log.segments.all
     with open(segment.store.path, "r+b") as file:
         position = file.read().index(b"value %d" % number)
         file.seek(position)
@@ -63,6 +65,16 @@ async def test_a_leader_never_pushes_rot_of_its_tail_when_a_copy_begins(node: Br
         assert push.error
         assert not push.frames
     await until(lambda: bool(reports(node, "report_damaged_logs")))
+
+
+async def test_a_leader_pushes_its_newest_records_without_reading_the_file(
+    node: BrokerNode,
+) -> None:
+    await produce(node, b"value 0")
+    spoil(node, 0, still_in_memory=True)
+    async with ScriptedFollower(node.channel, epoch=20) as follower:
+        await follower.begin(node.metadata.image.topic_ids["logs"])
+        assert b"value 0" in (await follower.next()).frames
 
 
 async def test_a_consumer_that_comes_never_gets_rot_of_the_tail(node: BrokerNode) -> None:

@@ -99,7 +99,7 @@ async def test_any_broker_merges_all_partitions_by_time_and_pages_with_a_cursor(
             records = random_records(random, range(600), spread_ms=400)
             await publish(first, records, topic, number)
             stored += [(one[1], topic, number, one) for one in records if topic != "other"]
-    assert len(first.replica("logs.a").log.files.segments.all) > 1
+    assert len(first.replica("logs.a").log.segments.all) > 1
     for turn in range(8):
         query, newest_first = random_query(random, 1), bool(turn % 2)
         since_ms, until_ms = (
@@ -238,7 +238,7 @@ async def test_a_corrupt_segment_is_reported_and_takes_its_log_offline(node):
     await node.lead("logs", **KEPT)
     await publish(node, lines(b"needle"))
     log = node.replica("logs").log
-    path = Path(log.files.segments.active.store.path)
+    path = Path(log.segments.active.store.path)
     path.write_bytes(path.read_bytes().replace(b"needle", b"noodle"))  # noqa: ASYNC240
     hits, last = await search(node, query="needle")
     assert (hits, len(last.progress.failures)) == ([], 1)
@@ -445,6 +445,6 @@ async def test_a_segment_whose_timestamps_cannot_be_loaded_is_scanned(node, monk
     await publish(node, lines(*[b"x" * 1000] * 200))
     # This is the state after compaction has removed the index that was just rebuilt.
     monkeypatch.setattr(Segment, "load_times", lambda *_: None)
-    oldest = node.replica("logs").log.files.segments.all[0]
+    oldest = node.replica("logs").log.segments.all[0]
     oldest.max_timestamp_ms = oldest.append_timestamp_ms = NO_TIMESTAMP_MS
     assert len((await search(node, since=str(NOW_MS)))[0]) == 200

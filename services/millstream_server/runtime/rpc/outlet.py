@@ -1,0 +1,97 @@
+"""Sends the messages of a busy stream from callbacks, so that no task wakes for each message."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any
+
+from millstream.transport.time_budget import Share
+from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.system.soon import Soon
+
+
+class Outlet:
+    """The sending side of one stream. Use it only on the event loop.
+
+    After ``wake``, it asks ``next_message`` for one message at the end of the event loop iteration,
+    or as soon as the peer accepts more. Everything that became ready in the meantime therefore
+    shares that message. If more remains to be sent, ``next_message`` must call ``wake`` again.
+    """
+
+    def __init__(
+        self,
+        stream: Stream,
+        soon: Soon,
+        next_message: Callable[[], Any | None],
+        share: Share | None = None,
+    ) -> None:
+        """If ``share`` is given, messages are built within that client's time budget."""
+        self._stream = stream
+        self._next_message = next_message
+        self._share = share
+        self.wake: Callable[[], None] = partial(
+            soon.add, self._send if share is None else self._send_in_turn
+        )
+        # Interrupts the body of ``open``. None while the outlet is not open.
+        self._scope: asyncio.Timeout | None = None
+        self._error: Exception | None = None
+        # True while the peer accepts no more, and while a job waits for the client's turn.
+        self._blocked = False
+        self._queued = False
+        self._waiter: asyncio.Future[None] | None = None
+
+    @asynccontextmanager
+    async def open(self) -> AsyncIterator[None]:
+        """Send messages during this context, whose body usually reads from the stream. If ``fail``
+        is called or ``next_message`` raises an error, the context ends with that error."""
+        try:
+            async with asyncio.timeout(None) as self._scope:
+                self.wake()
+                yield
+        except TimeoutError:
+            if self._error is None:
+                raise
+            raise self._error from None
+        finally:
+            self._scope = None
+
+    def fail(self, error: Exception) -> None:
+        """Stop sending, and interrupt the body of ``open`` with this error."""
+        scope, self._scope = self._scope, None
+        if scope is not None:
+            self._error = error
+            scope.reschedule(0)
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Wait for a condition, which is checked again after each call of ``next_message``."""
+        while not condition():
+            self._waiter = asyncio.get_running_loop().create_future()
+            try:
+                await self._waiter
+            finally:
+                self._waiter = None
+
+    def _send_in_turn(self) -> None:
+        assert self._share is not None
+        if not self._queued:
+            self._queued = True
+            self._share.run(self._send)
+
+    def _send(self) -> None:
+        self._queued = False
+        if self._blocked or self._scope is None:
+            return
+        try:
+            message = self._next_message()
+            if message is not None and not self._stream.write_now(message):
+                self._blocked = True
+                self._stream.when_drained(self._drained)
+        except Exception as error:  # noqa: BLE001 - raised by ``open``
+            self.fail(error)
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    def _drained(self) -> None:
+        self._blocked = False
+        self.wake()
