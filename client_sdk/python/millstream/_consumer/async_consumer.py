@@ -26,6 +26,7 @@ from millstream._consumer.driver import Driver
 from millstream._consumer.offset_lookups import EARLIEST, LATEST
 from millstream._consumer.offset_queries import OffsetQueries, committed_request, read_committed
 from millstream._consumer.subscription import RebalanceEvent, parse_subscription
+from millstream._consumer.waiters import Waiters
 from millstream._errors import InvalidRequestError, MillstreamError, TimedOutError, UnavailableError
 from millstream._errors.status import from_reason
 from millstream._fetch.arrow import import_arrow
@@ -40,6 +41,7 @@ OffsetsInput = Mapping[TopicPartition, "int | OffsetAndMetadata | tuple[int, str
 _LEAVE_MS_MAX = 5_000
 # How often a consumer that always has records yields to other tasks and checks its session.
 YIELD_INTERVAL_S = 0.01
+_YIELD_INTERVAL_MS = 1000 * YIELD_INTERVAL_S
 _LISTENER_METHODS = {"assigned": "on_assign", "revoked": "on_revoke", "lost": "on_lost"}
 
 
@@ -77,8 +79,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
         self._config = settings
         self._core = ConsumerCore(settings, client.cluster, from_reason)
         self._client = client
-        self._driver = Driver(self._core, client, self._notify)
-        self._waiting: set[asyncio.Future[None]] = set()
+        self._now_ms = client.now_ms
+        self._waiters = Waiters()
+        self._driver = Driver(self._core, client, self._waiters.wake)
+        self._pump = self._driver.pump
         self._started = False
         self._closed = False
         self._listening = False
@@ -156,7 +160,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             self._stop_listening()
             await self._driver.stop()
             await self._client.close()
-            self._notify()  # Pending calls return the records that they have, or fail.
+            self._waiters.close()  # Pending calls return the records that they have, or fail.
 
     async def unsubscribe(self) -> None:
         """Stop reading, commit if auto-commit is enabled, and leave the group."""
@@ -350,23 +354,26 @@ class AsyncConsumer(UnsupportedConsumerNames):
         return await self._poll(take, milliseconds(timeout))
 
     async def _poll(self, take: Callable[[], T | None], timeout_ms: int | None) -> T | None:
-        core, config = self._core, self._config
-        deadline_ms = None if timeout_ms is None else self._now_ms() + timeout_ms
-        try:
-            await self._connect(timeout_ms)
-        except (TimedOutError, UnavailableError):
-            if timeout_ms is None or timeout_ms >= config.default_api_timeout_ms:
-                raise
-            return None  # The connection failure has been logged.
-        if self._now_ms() >= self._yield_at_ms:
+        core = self._core
+        now_ms = self._now_ms()
+        deadline_ms = None if timeout_ms is None else now_ms + timeout_ms
+        if self._started:
+            self._client.check_usable()
+        elif not await self._connect_within(timeout_ms):
+            return None
+        if now_ms >= self._yield_at_ms:
             await asyncio.sleep(0)
-            self._yield_at_ms = self._now_ms() + 1000 * YIELD_INTERVAL_S
-        core.begin_poll(self._now_ms())
+            now_ms = self._now_ms()
+            self._yield_at_ms = now_ms + _YIELD_INTERVAL_MS
+        core.begin_poll(now_ms)
+        waited = False
         try:
             while True:
-                await self._handle_events()
+                if self._handling is not None or core.rebalance_events:
+                    await self._handle_events()
                 taken = self._take(take)
-                self._pump()
+                if core.has_effects:
+                    self._pump()
                 if taken is not None:
                     return taken
                 failure = core.failure()
@@ -375,11 +382,25 @@ class AsyncConsumer(UnsupportedConsumerNames):
                 left_ms = None if deadline_ms is None else deadline_ms - self._now_ms()
                 if left_ms is not None and left_ms <= 0:
                     return None
-                if not core.should_wake:
-                    await self._pause(left_ms)
-                self._client.check_usable()
+                if not (core.rebalance_events or core.delivery.has_ready):
+                    await self._waiters.add(left_ms)
+                    waited = True
+                self._client.check_open()
         finally:
-            core.end_poll(self._now_ms())
+            now_ms = self._now_ms()
+            core.end_poll(now_ms)
+            if waited:  # Other tasks have had their chance.
+                self._yield_at_ms = now_ms + _YIELD_INTERVAL_MS
+
+    async def _connect_within(self, timeout_ms: int | None) -> bool:
+        """Connect for a poll. Returns False if the poll's short timeout has passed."""
+        try:
+            await self._connect(timeout_ms)
+        except (TimedOutError, UnavailableError):
+            if timeout_ms is None or timeout_ms >= self._config.default_api_timeout_ms:
+                raise
+            return False  # The connection failure has been logged.
+        return True
 
     def _take(self, take: Callable[[], T | None]) -> T | None:
         """Take records, which may call the application's deserializers."""
@@ -626,32 +647,6 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
     # --- waiting ----------------------------------------------------------------------------------
 
-    def _now_ms(self) -> int:
-        return self._client.now_ms()
-
-    def _pump(self) -> None:
-        self._driver.pump()
-
-    def _notify(self) -> None:
-        for future in self._waiting:
-            if not future.done():
-                future.set_result(None)
-
-    async def _pause(self, timeout_ms: int | None) -> None:
-        """Wait for the next event, at most for ``timeout_ms``."""
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[None] = loop.create_future()
-        self._waiting.add(future)
-        handle = (
-            None if timeout_ms is None else loop.call_later(timeout_ms / 1000, _resolve, future)
-        )
-        try:
-            await future
-        finally:
-            self._waiting.discard(future)
-            if handle is not None:
-                handle.cancel()
-
     async def _wait(self, condition: Callable[[], bool], timeout_ms: int | None = None) -> None:
         """Wait until the condition is true, or the timeout (default.api.timeout.ms) has passed."""
         limit_ms = self._config.default_api_timeout_ms if timeout_ms is None else timeout_ms
@@ -660,7 +655,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             left_ms = deadline_ms - self._now_ms()
             if left_ms <= 0:
                 return
-            await self._pause(left_ms)
+            await self._waiters.add(left_ms)
             self._client.check_open()
 
 
@@ -679,8 +674,3 @@ def _as_offsets(
             raise InvalidRequestError("commit metadata is longer than 4096 bytes")
         out[TopicPartition(*name)] = given
     return out
-
-
-def _resolve(future: "asyncio.Future[None]") -> None:
-    if not future.done():
-        future.set_result(None)

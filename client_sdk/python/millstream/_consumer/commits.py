@@ -137,17 +137,21 @@ class AutoCommit:
         # True if a commit is due and the running iteration was stopped for that reason.
         self._called_back = False
 
-    def polled(self, as_member: bool, now_ms: int) -> None:
-        """Start a commit if one is due. Called when the application polls."""
+    def polled(self, as_member: bool, now_ms: int) -> bool:
+        """Start a commit if one is due. Called when the application polls.
+
+        Returns True if there may be a commit to send, or a new ``next_tick_ms``.
+        """
         if not self._enabled:
-            return
-        self._called_back = False
-        if self._due_at_ms is None:
-            self._due_at_ms = now_ms + self._interval_ms
-        elif now_ms >= self._due_at_ms:
-            self._due_at_ms = now_ms + self._interval_ms
-            if self._ticket is None or self._ticket.done:
-                self._ticket = self.commit_now(list(self._fetcher.partitions), as_member, now_ms)
+            return False
+        called_back, self._called_back = self._called_back, False
+        due_ms = self._due_at_ms
+        if due_ms is not None and now_ms < due_ms:
+            return called_back
+        self._due_at_ms = now_ms + self._interval_ms
+        if due_ms is not None and (self._ticket is None or self._ticket.done):
+            self._ticket = self.commit_now(list(self._fetcher.partitions), as_member, now_ms)
+        return True
 
     def tick(self, waiting: bool, as_member: bool, now_ms: int) -> bool:
         """Return True if a commit is due, so that the application must poll again."""

@@ -104,7 +104,7 @@ class ConsumerCore:
         # Set when the consumer cannot continue in its group.
         self.fatal: MillstreamError | None = None
         self._cluster = cluster
-        self._rebalance_events = RebalanceEvents()
+        self.rebalance_events = RebalanceEvents()
         self._told_missing: frozenset[str] = frozenset()
         # Revoked partitions that the application no longer uses, and whose offsets are committed.
         self._releasable: list[list[TopicPartition]] = []
@@ -165,7 +165,7 @@ class ConsumerCore:
         self._end_partitions(list(self.fetcher.partitions))
         self.group.leave(now_ms, for_good=False)
         self.subscription = Subscription()
-        self._rebalance_events.clear()
+        self.rebalance_events.clear()
         self.fatal = None
         self._changed = True
 
@@ -173,7 +173,7 @@ class ConsumerCore:
         """Stop delivering records. Returns the application's event if it has any partitions."""
         self.delivery.withdraw()
         self.fetcher.revoke(list(self.fetcher.partitions))
-        return self._rebalance_events.revoke_all()
+        return self.rebalance_events.revoke_all()
 
     def _end_partitions(self, names: Iterable[TopicPartition]) -> None:
         for name in names:
@@ -182,7 +182,7 @@ class ConsumerCore:
             self.starting_offsets.forget(name)
             if name in self.fetcher.partitions:
                 self.fetcher.unassign(name)
-            self._rebalance_events.forget(name)
+            self.rebalance_events.forget(name)
         self._changed = True
 
     # --- the cluster ----------------------------------------------------------------------------
@@ -281,7 +281,7 @@ class ConsumerCore:
                     self.starting_offsets.begin(partition, now_ms)
             seen.add(topic_name)
         if added:
-            self._rebalance_events.assigned(added)
+            self.rebalance_events.assigned(added)
 
     def _find_source(self, topic_id: bytes, partition: int, avoided: int | None) -> Source | None:
         topic = self._cluster.topics_by_id.get(topic_id)
@@ -354,7 +354,7 @@ class ConsumerCore:
         has not been notified yet.
         """
         self.delivery.update_position()
-        lost = self._rebalance_events.unreported_losses()
+        lost = self.rebalance_events.unreported_losses()
         if offsets is None and lost:
             places = ", ".join(f"{name.topic}-{name.partition}" for name in lost)
             raise UnknownMemberError(
@@ -381,11 +381,11 @@ class ConsumerCore:
     def begin_poll(self, now_ms: int) -> None:
         """Begin a poll, which marks all records of earlier polls as processed."""
         self.delivery.mark_processed()
+        if not self.config.group_id:
+            return
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
-        due_ms = self.auto_commit.next_tick_ms()
-        self.auto_commit.polled(self._is_member, now_ms)
-        if self.auto_commit.next_tick_ms() != due_ms:  # a commit to send, or a timer to set
+        if self.auto_commit.polled(self._is_member, now_ms):
             self._changed = True
         self._drain_group(now_ms)
 
@@ -415,11 +415,11 @@ class ConsumerCore:
 
     def next_event(self) -> RebalanceEvent | None:
         """Return the next rebalance event. It stays the same until ``event_handled`` is called."""
-        return self._rebalance_events.next()
+        return self.rebalance_events.next()
 
     def event_handled(self, event: RebalanceEvent, now_ms: int) -> None:
         """Commit and release revoked partitions, after the application has handled the event."""
-        self._rebalance_events.handled()
+        self.rebalance_events.handled()
         if event.change is not Change.REVOKED:
             return
         names = [name for name in event.partitions if name in self.fetcher.partitions]
@@ -433,16 +433,6 @@ class ConsumerCore:
     def failure(self) -> Exception | None:
         """Return the error to raise if there are no records, or None."""
         return self.fatal or self.fetcher.first_failure()
-
-    @property
-    def should_wake(self) -> bool:
-        """True if a waiting poll has something to return, raise or report."""
-        return bool(
-            self._rebalance_events
-            or self.delivery.has_ready
-            or self.fatal
-            or self.fetcher.first_failure() is not None
-        )
 
     # --- the network ------------------------------------------------------------------------------
 
@@ -485,6 +475,7 @@ class ConsumerCore:
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the effects that the driver must carry out now, in order."""
+        self.fetcher.credit_due = False
         if self.changed:
             self._changed = self.fetcher.changed = False
             self._collect_effects(now_ms)
@@ -494,6 +485,11 @@ class ConsumerCore:
                 self._effects.append(SendFetch(stream_id, request))
         effects, self._effects = self._effects, []
         return effects
+
+    @property
+    def has_effects(self) -> bool:
+        """True if the driver must call ``take_effects`` after a fetch response or within a poll."""
+        return self._changed or self.fetcher.changed or self.fetcher.credit_due
 
     @property
     def changed(self) -> bool:
@@ -567,19 +563,19 @@ class ConsumerCore:
             partition = self.fetcher.assign(name, topic_id)
             self._effects.append(UseTopic(name.topic))
             self.starting_offsets.begin(partition, now_ms)
-        self._rebalance_events.assigned(partitions)
+        self.rebalance_events.assigned(partitions)
 
     def _revoking(self, names: list[TopicPartition]) -> None:
         self.delivery.withdraw(names)
         self.fetcher.revoke(names)
         for name in names:
             self.starting_offsets.forget(name)
-        unreported = self._rebalance_events.revoked(names)
+        unreported = self.rebalance_events.revoked(names)
         if unreported:
             self._releasable.append(unreported)
 
     def _lost(self, names: list[TopicPartition]) -> None:
-        self._rebalance_events.lost(names)
+        self.rebalance_events.lost(names)
         self._end_partitions(names)
 
     @property

@@ -36,7 +36,8 @@ class Delivery:
 
     def mark_processed(self) -> None:
         """Record that the application has processed all delivered records."""
-        self.update_position()
+        if self.chunk is not None:
+            self.update_position()
         for partition in self._touched.values():
             partition.processed = partition.position
         self._touched.clear()
@@ -108,16 +109,13 @@ class Delivery:
                 break
             records = chunk.take(left)
             left -= len(records)
-            partition = chunk.partition
-            before = out.get(partition.name)
-            if before is None:
-                out[partition.name] = records.copy()
-            else:
-                before += records
             self.update_position()
-            if records and partition.position is not None:
-                self._taken.append((partition, records, partition.position))
-        return {name: records for name, records in out.items() if records}
+            if records:
+                partition = chunk.partition
+                out.setdefault(partition.name, []).extend(records)
+                if partition.position is not None:
+                    self._taken.append((partition, records, partition.position))
+        return out
 
     def take_columns(self) -> ConsumerBatch | None:
         """Return the rest of one batch as columns, or None if no records are ready."""
@@ -161,7 +159,8 @@ class Delivery:
         return chunk.iterator
 
     def _next(self) -> Chunk | None:
-        self.update_position()
+        if self.chunk is not None:
+            self.update_position()
         if self.chunk is None:
             self.chunk = self._fetcher.next_chunk()
         return self.chunk

@@ -177,7 +177,10 @@ class Driver:
 
         def received(message: Any) -> None:
             core.fetched(stream_id, message, client.now_ms())
-            self.pump()
+            if core.has_effects:
+                self.pump()
+            else:
+                self._on_update()
 
         def broken(_: MillstreamError) -> None:
             self._fetches.pop(stream_id, None)

@@ -63,7 +63,7 @@ class _Reader(AsyncConsumer):
         config = self._config
         if config.key_deserializer is None and config.value_deserializer is None:
             return take()
-        return call_while_loop_waits(take)
+        return call_while_loop_waits(take) if self._core.delivery.has_ready else take()
 
     async def _handle_events(self) -> None:
         # Unlike the base class, use no separate task. The listener runs in the polling thread, so

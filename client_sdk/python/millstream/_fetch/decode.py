@@ -7,16 +7,18 @@ from typing import Any, NamedTuple, TypeVar
 
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.arrow import decode_arrow
-from millstream._fetch.payload import decode_payload
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
 from millstream.record.batch import (
+    ATTRIBUTE_CONTROL,
+    ATTRIBUTE_KAFKA,
+    CODEC_MASK,
     BatchHeader,
     CorruptBatchError,
     NewerBatchError,
     parse_header,
     verify_batch,
 )
-from millstream.record.columns import Columns, CorruptRecordsError
+from millstream.record.columns import Columns, CorruptRecordsError, decode_records
 from millstream.record.compression import (
     DecompressionError,
     UnsupportedCodecError,
@@ -73,13 +75,13 @@ def decode_batch(
     Raises CorruptBatchError, CorruptRecordsError, DecompressionError or UnsupportedCodecError.
     """
     header = _checked_header(batch, check_crcs)
-    epoch = header.leader_epoch
-    if header.is_control or header.next_offset <= position or not header.record_count:
-        return DecodedBatch([], header.next_offset, epoch)
+    epoch, next_offset = header.leader_epoch, header.next_offset
+    if header.attributes & ATTRIBUTE_CONTROL or next_offset <= position or not header.record_count:
+        return DecodedBatch([], next_offset, epoch)
     columns = _columns(batch, header)
     offsets = _offsets(header, columns)
     timestamps = _timestamps(header, columns, log_append_time)
-    next_offset, failure = header.next_offset, None
+    failure = None
     if deserializers.key is not None or deserializers.value is not None:
         as_bytes = columns
         columns, good, failure = _deserialize(columns, offsets, position, deserializers)
@@ -93,7 +95,7 @@ def decode_batch(
     found = list(_records(partition, epoch, offsets, timestamps, columns))
     if position > header.base_offset:
         del found[: _skipped(offsets, position)]
-    return DecodedBatch(found, next_offset, epoch, failure)
+    return tuple.__new__(DecodedBatch, (found, next_offset, epoch, failure))
 
 
 def _records(
@@ -232,9 +234,10 @@ def _deserialize(
 
 def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     header = parse_header(batch)
-    if check_crcs or header.is_kafka:
+    is_kafka = header.attributes & ATTRIBUTE_KAFKA
+    if check_crcs or is_kafka:
         verify_batch(batch, header)
-    if header.is_kafka:  # current brokers convert such batches
+    if is_kafka:  # current brokers convert such batches
         raise NewerBatchError(
             f"unknown attribute bits in {header.attributes:#x}: upgrade to read this batch"
         )
@@ -244,8 +247,8 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
 
 
 def _columns(batch: bytes, header: BatchHeader, keys: bool = True, headers: bool = True) -> Columns:
-    payload = decompress(header.codec, batch[header.payload_start :])
-    return decode_payload(payload, header.record_count, keys, headers)
+    payload = decompress(header.attributes & CODEC_MASK, batch[header.payload_start :])
+    return decode_records(payload, header.record_count, keys=keys, headers=headers)
 
 
 def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:

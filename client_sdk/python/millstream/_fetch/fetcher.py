@@ -8,6 +8,7 @@ This module does no I/O, and receives the monotonic time as ``now_ms``.
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from struct import Struct
 from typing import Any
 
 from millstream._client.offsets import TopicPartition
@@ -44,6 +45,8 @@ IDLE_STREAM_MS_MAX = 10_000
 # Small batches are delivered together, up to this many records and this fraction of the window.
 _CHUNK_RECORDS = 2_000
 _CHUNK_WINDOW_PART = 1 / 16
+# The base offset, leader epoch and last offset delta in the canonical header (record.proto).
+_PLACE_IN_LOG = Struct("<15xQxI20xI")
 
 
 DecodeColumns = Callable[..., tuple[Any, int, int]]
@@ -68,6 +71,8 @@ class Fetcher:
         self.sessions: dict[int, FetchSession] = {}
         # True if `assign_streams` or `take_out_of_range` may have something to do.
         self.changed = False
+        # True if a session may have credit to grant.
+        self.credit_due = False
         self._by_key: dict[PartitionKey, Partition] = {}
         self._limits = limits
         self._backoff_ms = backoff_ms
@@ -256,7 +261,7 @@ class Fetcher:
     def received(self, session: FetchSession, response: Any, now_ms: int) -> None:
         """Process a ``RawFetchResponse`` that arrived on an open session."""
         for entry in response.partitions:
-            batches = entry.batches
+            batches = entry.batches[:]
             # Older brokers do not send the size.
             size = entry.cost_bytes or pushed_bytes(batches)
             key = (entry.topic_id, entry.partition)
@@ -268,6 +273,7 @@ class Fetcher:
                 or entry.token != partition.token
             ):
                 session.released(size)
+                self.credit_due = True
                 continue
             partition.high_watermark = entry.high_watermark
             if entry.leader_epoch > (partition.leader_epoch or 0):
@@ -281,12 +287,10 @@ class Fetcher:
                 self._node_retry.pop(session.node_id, None)
 
     def _buffer(self, partition: Partition, push: Push) -> None:
-        last = push.batches[-1]
-        # These are fixed offsets in the canonical header (record.proto). The header is verified
-        # when the batch is decoded, so wrong values here only cause another fetch.
-        base_offset = int.from_bytes(last[15:23], "little")
-        epoch = int.from_bytes(last[24:28], "little")
-        last_delta = int.from_bytes(last[48:52], "little")
+        # The header is verified when the batch is decoded, so wrong values here only cause another
+        # fetch.
+        last = push.batches[-1].ljust(_PLACE_IN_LOG.size, b"\0")
+        base_offset, epoch, last_delta = _PLACE_IN_LOG.unpack_from(last)
         partition.fetched = OffsetAndEpoch(base_offset + last_delta + 1, epoch)
         partition.buffer.append(push)
         self._queue(partition)
@@ -315,7 +319,7 @@ class Fetcher:
     @property
     def has_ready(self) -> bool:
         """True if ``next_chunk`` may return records."""
-        return any(partition.deliverable for partition in self._ready)
+        return bool(self._ready) and any(partition.deliverable for partition in self._ready)
 
     def put_back(self, partition: Partition, chunk: Chunk) -> None:
         """Put the rest of a chunk back into the buffer, so that it is delivered first."""
@@ -333,7 +337,8 @@ class Fetcher:
             while partition.buffer and partition.deliverable:
                 chunk = self._take(partition)
                 if chunk is not None:
-                    self._queue(partition)
+                    if partition.buffer:
+                        self._queue(partition)
                     return chunk
         return None
 
@@ -347,11 +352,12 @@ class Fetcher:
             self._fail(partition, item.error)
             return None
         batch = self._next_batch(partition, item)
+        assert partition.position is not None
         try:
             decoded = decode_batch(
                 partition.name,
                 batch,
-                _offset(partition),
+                partition.position.offset,
                 log_append_time=item.log_append_time,
                 check_crcs=self._check_crcs,
                 deserializers=self._deserializers,
@@ -363,7 +369,8 @@ class Fetcher:
         if decoded.failure is not None:
             partition.buffer.appendleft(Failure(decoded.failure))
         if decoded.records:
-            position = self._add_following(partition, decoded, position)
+            if partition.buffer:
+                position = self._add_following(partition, decoded, position)
             return Chunk(partition, decoded.records, position)
         partition.skip_to(position)
         return None
@@ -377,7 +384,7 @@ class Fetcher:
         appended if the application has deserializers, which may be slow.
         """
         records = decoded.records
-        if self._deserializers != Deserializers() or not partition.buffer:
+        if self._deserializers != Deserializers():
             return position
         parts = [records]
         position = self._take_following(
@@ -429,14 +436,16 @@ class Fetcher:
 
     def _next_batch(self, partition: Partition, push: Push) -> bytes:
         batch = push.take()
+        if push.session.due_grant():
+            self.credit_due = True
         if not push.batches:
             partition.buffer.popleft()
         return batch
 
     def _advance(self, partition: Partition, decoded: DecodedBatch) -> OffsetAndEpoch:
         partition.damaged_at = None
-        if decoded.next_offset <= _offset(partition):
-            assert partition.position is not None
+        assert partition.position is not None
+        if decoded.next_offset <= partition.position.offset:
             return partition.position
         return OffsetAndEpoch(decoded.next_offset, decoded.leader_epoch)
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import Enum
 from itertools import islice
 from operator import length_hint
+from typing import NamedTuple
 
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.records import ConsumerRecord
@@ -30,8 +31,11 @@ class Phase(Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class OffsetAndEpoch:
+# Looking up the member of an enum is slow before Python 3.12.
+_FETCHING = Phase.FETCHING
+
+
+class OffsetAndEpoch(NamedTuple):
     """A position in a log: an offset, and the leader epoch of the previous record, if known."""
 
     offset: int
@@ -167,7 +171,7 @@ class Partition:
     @property
     def deliverable(self) -> bool:
         """True if the application may get its records."""
-        return self.phase is Phase.FETCHING and not self.paused and not self.revoked
+        return self.phase is _FETCHING and not self.paused and not self.revoked
 
     @property
     def needs_stream(self) -> bool:

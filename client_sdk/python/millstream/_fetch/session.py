@@ -130,7 +130,7 @@ class FetchSession:
         """Return the request to send now, or None."""
         if not self.is_open:
             return None
-        grant = self._grant()
+        grant = self.due_grant()
         if not (grant or self._positions or self._removals):
             return None
         request = broker_service_pb2.FetchRequest(
@@ -157,7 +157,8 @@ class FetchSession:
         self.outstanding += grant
         return request
 
-    def _grant(self) -> int:
+    def due_grant(self) -> int:
+        """Return the credit that the next request grants, which is 0 if none is due."""
         free = self.limits.window_bytes - self.outstanding - self.held
         if free <= 0:
             return 0

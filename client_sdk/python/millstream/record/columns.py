@@ -5,10 +5,11 @@ a column of little-endian numbers. This avoids a Protobuf object per record.
 """
 
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
+from io import BytesIO
 from itertools import accumulate
 from operator import attrgetter
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
@@ -205,67 +206,67 @@ def _check_headers(headers: Any, width: int) -> None:
         raise CorruptRecordsError("null header values do not match the headers")
 
 
-def decode_records(payload: bytes, count: int, *, name_errors: str = "replace") -> Columns:
+def decode_records(
+    payload: bytes,
+    count: int,
+    *,
+    name_errors: str = "replace",
+    keys: bool = True,
+    values: bool = True,
+    headers: bool = True,
+) -> Columns:
     """Decode an uncompressed payload of ``count`` records. Raises CorruptRecordsError.
 
-    Header names that are not valid UTF-8 are handled as in ``bytes.decode``.
+    Header names that are not valid UTF-8 are handled as in ``bytes.decode``. The keys, values or
+    headers are left out if their argument is False.
     """
-    records = parse_records(payload, count)
-    named = records.HasField("headers")
-    headers = _take_headers(records.headers, name_errors) if named else None
-    return Columns(
-        _take_column(records.key_ends, records.keys, records.null_keys),
-        _take_column(records.value_ends, records.values, records.null_values),
-        _numbers(records.timestamp_deltas_ms, "i"),
-        headers,
-        _numbers(records.offset_deltas, "I"),
+    records, fields = _parse(payload, count)
+    key_ends, key_data, null_keys, value_ends, value_data, null_values, timestamps, offsets = fields
+    headers = headers and records.HasField("headers")
+    columns = (
+        _split(key_ends, key_data, null_keys) if keys and key_ends else None,
+        _split(value_ends, value_data, null_values) if values and value_ends else None,
+        memoryview(timestamps).cast("i").tolist() if timestamps else None,
+        _take_headers(records.headers, name_errors) if headers else None,
+        memoryview(offsets).cast("I").tolist() if offsets else None,
     )
+    return tuple.__new__(Columns, columns)
 
 
 def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, list[int] | None]:
     """Decode only the keys and offset deltas, as in ``Columns``. Raises CorruptRecordsError."""
-    records = parse_records(payload, count)
-    keys = _take_column(records.key_ends, records.keys, records.null_keys)
-    return keys, _numbers(records.offset_deltas, "I")
+    columns = decode_records(payload, count, values=False, headers=False)
+    return columns.keys, columns.offset_deltas
 
 
-def _numbers(column: bytes, kind: Literal["i", "I"]) -> list[int] | None:
-    return memoryview(column).cast(kind).tolist() if column else None
-
-
-def _take_column(ends_column: bytes, data: bytes, nulls: bytes) -> list[bytes | None] | None:
-    if not ends_column:
-        return None
-    items: list[bytes | None] = [*_slices(ends_column, data, bytes)]
-    _set_nulls(items, nulls)
-    return items
-
-
-def _slices(ends_column: bytes, data: bytes, make: Callable[[bytes], Any]) -> Iterable[Any]:
-    ends: list[int] = memoryview(ends_column).cast("I").tolist()
-    out = []
-    begin = 0
-    for end in ends:
-        if end < begin:
-            raise CorruptRecordsError("end positions are not in ascending order")
-        out.append(data[begin:end])
-        begin = end
-    return out if make is bytes else map(make, out)
-
-
-def _set_nulls(items: list[bytes | None], nulls: bytes) -> None:
+def _split(ends: bytes, data: bytes, nulls: bytes) -> list[Any]:
+    """Split a column whose last end position is known to match the data."""
+    items: list[bytes | None] = [data]
+    if len(ends) != 4:
+        items = list(map(BytesIO(data).read, _lengths(ends, len(data))))
     for index in memoryview(nulls).cast("I").tolist() if nulls else ():
         if index >= len(items) or items[index]:
             raise CorruptRecordsError("a null index is out of range, or its entry is not empty")
         items[index] = None
+    return items
+
+
+def _lengths(ends: bytes, total: int) -> list[int]:
+    """Return the difference between each end position and the previous one."""
+    # The column is read as one large number, so that a single subtraction yields all differences.
+    number = int.from_bytes(ends, "little")
+    differences = (number - (number << 32)).to_bytes(len(ends) + 4, "little", signed=True)
+    lengths = memoryview(differences).cast("I")[:-1].tolist()
+    # Each negative difference wraps around, which adds at least 2**32 - 1 to the sum.
+    if sum(lengths) != total:
+        raise CorruptRecordsError("end positions are not in ascending order")
+    return lengths
 
 
 def _take_headers(headers: Any, name_errors: str) -> list[tuple[tuple[str, bytes | None], ...]]:
-    names = list(
-        _slices(headers.name_ends, headers.names, lambda raw: raw.decode("utf-8", name_errors))
-    )
-    values: list[bytes | None] = list(_slices(headers.value_ends, headers.values, bytes))
-    _set_nulls(values, headers.null_values)
+    raw_names = _split(headers.name_ends, headers.names, b"")
+    names = [name.decode("utf-8", name_errors) for name in raw_names]
+    values = _split(headers.value_ends, headers.values, headers.null_values)
     out: list[tuple[tuple[str, bytes | None], ...]] = []
     begin = 0
     for end in memoryview(headers.record_ends).cast("I").tolist():

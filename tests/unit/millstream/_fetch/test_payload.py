@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 
 from millstream import ConsumerBatch
 from millstream._fetch.decode import concatenate
-from millstream._fetch.payload import decode_payload
 from millstream.record.columns import CorruptRecordsError, decode_records, encode_records
 from millstream.record.wire import RawRecords
 
@@ -17,12 +16,11 @@ HEADERS = st.lists(st.tuples(st.text(max_size=2), DATA), max_size=2)
 
 
 @given(st.lists(st.tuples(DATA, DATA, st.integers(-9, 9), HEADERS), min_size=1, max_size=5))
-def test_the_columns_match_those_of_the_record_package(records):
+def test_unwanted_columns_are_left_out(records):
     payload, count = encode_records(*zip(*records, strict=True)), len(records)
     expected = decode_records(payload, count)
-    assert decode_payload(payload, count, True, True) == expected
-    assert decode_payload(payload, count, False, True) == expected._replace(keys=None)
-    assert decode_payload(payload, count, True, False) == expected._replace(headers=None)
+    for name in ("keys", "values", "headers"):
+        assert decode_records(payload, count, **{name: False}) == expected._replace(**{name: None})
 
 
 @pytest.mark.parametrize(
@@ -33,7 +31,7 @@ def test_descending_end_positions_and_wrong_null_indexes_are_corrupt(ends, nulls
     columns = {"value_ends": array("I", ends).tobytes(), "null_values": array("I", nulls).tobytes()}
     payload = RawRecords(values=b"abcd", **columns).SerializeToString()
     with pytest.raises(CorruptRecordsError):
-        decode_payload(payload, len(ends), True, True)
+        decode_records(payload, len(ends))
 
 
 @pytest.mark.parametrize(("last", "offsets"), [(2, range(3)), (5, [0, 1, 5])])
