@@ -9,6 +9,9 @@ Variables:
 - READS: how often each run reads its records. The median is used.
 - ONLY: the systems to compare, such as ``millstream,kafka``. ``millstream-kafka,kafka`` runs the
   same clients with the same settings against both.
+- ROWS: the measurements to run, such as ``latency,latency-fsync``. The others are ``produce``,
+  ``produce-bulk``, ``produce-1k``, ``produce-1k-bulk``, ``consume``, ``consume-columns`` and
+  ``gap``.
 - PROGRAMS: a folder in which to keep the other systems' programs for the next run.
 
 The systems take turns, each alone on the machine and with fresh servers. By default, everything is
@@ -21,24 +24,23 @@ import signal
 import sys
 import tempfile
 import time
+from collections.abc import Collection
 from pathlib import Path
 
 from tools.benchmarks.peers.install import NotInstalledError, python_packages
 from tools.benchmarks.peers.servers.peer import StartError
 from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
-from tools.benchmarks.peers.table import Figures, advantages, table
-from tools.benchmarks.peers.turn import Turn
+from tools.benchmarks.peers.table import Figures, advantages, rivals, table
+from tools.benchmarks.peers.turn import ROWS, Settings, Turn
 from tools.figures import integer, print_result, progress
 
 
 class Comparison:
     """The systems that could be installed, and their results so far."""
 
-    def __init__(self, programs: Path, records: int, seconds: int, reads: int) -> None:
+    def __init__(self, programs: Path, settings: Settings) -> None:
         self._programs = programs
-        self._records = records
-        self._seconds = seconds
-        self._reads = reads
+        self._settings = settings
         self.versions: dict[str, str] = {}
         # For each column of the table, the results of each measurement.
         self.figures: dict[str, dict[str, list[float]]] = {}
@@ -66,9 +68,7 @@ class Comparison:
         system = SYSTEMS[key]
         with tempfile.TemporaryDirectory(prefix=f"millstream-bench-{key}-") as folder:
             servers = system.servers(self._programs / key, Path(folder))
-            turn = Turn(
-                system, servers, self._packages(key), self._records, self._seconds, self._reads
-            )
+            turn = Turn(system, servers, self._packages(key), self._settings)
             progress(f"starting {system.name}")
             try:
                 servers.start()
@@ -92,8 +92,25 @@ class Comparison:
             and (theirs := self.figures.get(f"Kafka, {library.name}"))
         }
 
+    def against_rivals(self) -> dict[str, Figures]:
+        """The advantages of Millstream's own clients over the peers that they are held to."""
+        return {
+            f"{library.name} against {rival}": factors
+            for rival, theirs in rivals(self.figures).items()
+            for library in SYSTEMS["millstream"].libraries
+            if (factors := advantages(self.figures.get(f"Millstream, {library.name}", {}), theirs))
+        }
+
     def _packages(self, key: str) -> Path:
         return self._programs / f"{key}-python"
+
+
+def _chosen(variable: str, known: Collection[str]) -> list[str]:
+    """Return the names that a variable selects, or all names. Exits if a name is unknown."""
+    chosen = (os.environ.get(variable) or ",".join(known)).split(",")
+    if unknown := set(chosen) - set(known):
+        sys.exit(f"{variable}: unknown {', '.join(unknown)}; known: {', '.join(known)}")
+    return chosen
 
 
 def main() -> int:
@@ -102,14 +119,12 @@ def main() -> int:
     repeat = integer("REPEAT", 3)
     seconds = integer("SECONDS", 5)
     reads = integer("READS", 1)
-    chosen = (os.environ.get("ONLY") or ",".join(SYSTEMS)).split(",")
-    if unknown := set(chosen) - set(SYSTEMS):
-        print(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(SYSTEMS)}", file=sys.stderr)
-        return 2
+    chosen = _chosen("ONLY", SYSTEMS)
+    settings = Settings(frozenset(_chosen("ROWS", ROWS)), records, seconds, reads)
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-programs-") as folder:
         programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
-        comparison = Comparison(programs, records, seconds, reads)
+        comparison = Comparison(programs, settings)
         for key in chosen:
             comparison.install(key)
         for _ in range(repeat):
@@ -119,6 +134,9 @@ def main() -> int:
     if against_kafka := comparison.against_kafka():
         print("\nThe same clients on both systems (above 1, Millstream is better than Kafka):\n")
         print(table(against_kafka))
+    if against_rivals := comparison.against_rivals():
+        print("\nMillstream's own clients against its peers (above 1, Millstream is better):\n")
+        print(table(against_rivals))
     print("\n" + "; ".join(comparison.versions.values()))
     for note in comparison.notes:
         print(note)
@@ -131,6 +149,7 @@ def main() -> int:
             "notes": comparison.notes,
             "figures": comparison.figures,
             "against_kafka": against_kafka,
+            "against_rivals": against_rivals,
             "seconds": round(time.monotonic() - begin, 1),
         }
     )

@@ -19,6 +19,8 @@ class Library:
     # Whether the library can produce many records per call, and consume in columns.
     bulk: bool = False
     columns: bool = False
+    # Whether this is only a second bulk method of a library that has its own column.
+    only_bulk: bool = False
 
 
 @dataclass(frozen=True)
@@ -32,7 +34,7 @@ class System:
 
 KAFKA_LIBRARIES = (
     Library("confluent-kafka", "kafka_confluent", bulk=True),
-    Library("aiokafka", "kafka_aiokafka"),
+    Library("aiokafka", "kafka_aiokafka", bulk=True),
 )
 SYSTEMS = {
     "millstream": System(
@@ -46,7 +48,12 @@ SYSTEMS = {
     "millstream-kafka": System("Millstream", MillstreamKafkaServers, KAFKA_LIBRARIES),
     "kafka": System("Kafka", KafkaServers, KAFKA_LIBRARIES),
     "rabbitmq": System(
-        "RabbitMQ", RabbitmqServers, (Library("rstream", "rabbitmq_rstream", bulk=True),)
+        "RabbitMQ",
+        RabbitmqServers,
+        (
+            Library("rstream", "rabbitmq_rstream", bulk=True),
+            Library("rstream sub-entries", "rabbitmq_sub_entries", bulk=True, only_bulk=True),
+        ),
     ),
     "nats": System("NATS", NatsServers, (Library("nats-py", "nats_py"),)),
     "redis": System("Redis", RedisServers, (Library("redis-py", "redis_py"),)),

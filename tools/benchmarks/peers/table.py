@@ -8,18 +8,20 @@ from tools.benchmarks.tables import cell, markdown
 # Titles of the rows.
 MEASURES = {
     "page_cache_p50_ms": "end to end at 1,000 records/s, p50, ms",
-    "page_cache_p99_ms": "the same, p99, ms",
+    "page_cache_p99_ms": "end to end at 1,000 records/s, p99, ms",
     "page_cache_cpu_us": "the same, CPU of all servers per record, µs",
     "fsync_p50_ms": "end to end with synced disks, p50, ms",
-    "fsync_p99_ms": "the same, p99, ms",
+    "fsync_p99_ms": "end to end with synced disks, p99, ms",
     "fsync_cpu_us": "the same, CPU of all servers per record, µs",
     "produce_per_s": "produce 100 B, a call per record, records/s",
     "produce_bulk_per_s": "produce 100 B, in bulk, records/s",
     "produce_1k_mb_per_s": "produce 1 KiB, a call per record, MB/s",
+    "produce_1k_bulk_mb_per_s": "produce 1 KiB, in bulk, MB/s",
     "consume_per_s": "consume 100 B, an object per record, records/s",
     "consume_columns_per_s": "consume 100 B, in columns, records/s",
     "gap_s": "longest gap after `kill -9` of a leader, s",
 }
+_PRODUCE_1K = ("produce_1k_mb_per_s", "produce_1k_bulk_mb_per_s")
 Figures = Mapping[str, Sequence[float]]
 
 
@@ -33,9 +35,31 @@ def advantages(ours: Figures, theirs: Figures) -> Figures:
     return factors
 
 
+def rivals(columns: Mapping[str, Figures]) -> dict[str, Figures]:
+    """Return, for each peer that Millstream's own clients are held to, the figures that count."""
+    nats = columns.get("NATS, nats-py", {})
+    kafka = columns.get("Kafka, confluent-kafka", {})
+    methods = [
+        runs
+        for name, figures in columns.items()
+        for measure, runs in figures.items()
+        if name.startswith("RabbitMQ") and measure in _PRODUCE_1K
+    ]
+    return {
+        "NATS": {measure: runs for measure, runs in nats.items() if measure.endswith("_ms")},
+        "confluent-kafka on Kafka": {
+            measure: runs for measure, runs in kafka.items() if measure == "produce_per_s"
+        },
+        "RabbitMQ's best method": (
+            dict.fromkeys(_PRODUCE_1K, max(methods, key=statistics.median)) if methods else {}
+        ),
+    }
+
+
 def table(columns: Mapping[str, Figures]) -> str:
     """Return the table as Markdown. ``columns`` holds the results of each client library."""
     rows = [["", *columns]]
     for measure, title in MEASURES.items():
-        rows.append([title, *(cell(figures.get(measure, ())) for figures in columns.values())])
+        if any(measure in figures for figures in columns.values()):
+            rows.append([title, *(cell(figures.get(measure, ())) for figures in columns.values())])
     return markdown(rows)

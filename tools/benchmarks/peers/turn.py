@@ -1,5 +1,6 @@
 """One turn of a system: all measurements of its client libraries, on fresh servers."""
 
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -13,6 +14,28 @@ _RATE = 1000
 # A slow client sends fewer records.
 _PRODUCE_SECONDS_MAX = 5
 _KIB = 1024
+# The measurements that can be selected. Each latency measurement fills three rows of the table.
+ROWS = (
+    "latency",
+    "latency-fsync",
+    "produce",
+    "produce-bulk",
+    "produce-1k",
+    "produce-1k-bulk",
+    "consume",
+    "consume-columns",
+    "gap",
+)
+
+
+@dataclass(frozen=True)
+class Settings:
+    """What to measure, and for how long. The fields are the variables of ``make bench-peers``."""
+
+    rows: frozenset[str]
+    records: int
+    seconds: int
+    reads: int
 
 
 class Turn:
@@ -20,20 +43,12 @@ class Turn:
     for each measurement that failed."""
 
     def __init__(
-        self,
-        system: System,
-        servers: Servers,
-        packages: Path,
-        records: int,
-        seconds: int,
-        reads: int,
+        self, system: System, servers: Servers, packages: Path, settings: Settings
     ) -> None:
         self._system = system
         self._servers = servers
         self._packages = packages
-        self._records = records
-        self._seconds = seconds
-        self._reads = reads
+        self._settings = settings
         self._topics = 0
         self.results: dict[str, dict[str, float]] = {
             library.name: {} for library in system.libraries
@@ -41,45 +56,57 @@ class Turn:
         self.failures: list[str] = []
 
     def measure(self) -> None:
-        """Run all measurements."""
-        libraries = self._system.libraries
+        """Run the selected measurements."""
+        rows = self._settings.rows
+        libraries = [library for library in self._system.libraries if not library.only_bulk]
         # Fresh servers are slow at first, those in Java most of all.
-        self._produce_and_consume(libraries[0], warm=True)
-        for library in libraries:
+        for _ in range(self._servers.warm_up_runs):
+            self._produce_and_consume(libraries[0], warm=True)
+        for library in libraries if rows & {"produce", "consume", "consume-columns"} else ():
             self._produce_and_consume(library)
+        for library in self._system.libraries:
+            self._produce_only(library)
+        for library in libraries if "latency" in rows else ():
             self._latency(library, "page_cache")
-        if self._servers.can_sync:
+        if self._servers.can_sync and rows & {"latency-fsync", "gap"}:
             self._servers.sync_writes()
-            for library in libraries:
+            for library in libraries if "latency-fsync" in rows else ():
                 self._latency(library, "fsync")
-        for library in libraries:
+        for library in libraries if "gap" in rows else ():
             self._servers.restart_ended()
             if row := self._run(library, "gap", self._new_topic()):
                 self._keep(library, gap_s=row["gap_s"])
 
     def _produce_and_consume(self, library: Library, *, warm: bool = False) -> None:
-        topic = self._new_topic()
+        topic, rows = self._new_topic(), self._settings.rows
         produced = self._produce(library, "produce", topic, 100)
         if not produced:
             return
         records = int(produced["records"])
-        reads = [self._run(library, "consume", topic, records=records) for _ in range(self._reads)]
+        count = self._settings.reads if "consume" in rows else 0
+        reads = [self._run(library, "consume", topic, records=records) for _ in range(count)]
         if warm:
             return
         self._keep(library, produce_per_s=produced["per_second"])
         if rates := [row["per_second"] for row in reads if row]:
             self._keep(library, consume_per_s=median(rates))
-        if library.columns and (
-            row := self._run(library, "consume-columns", topic, records=records)
-        ):
+        in_columns = library.columns and "consume-columns" in rows
+        if in_columns and (row := self._run(library, "consume-columns", topic, records=records)):
             self._keep(library, consume_columns_per_s=row["per_second"])
-        if library.bulk and (row := self._produce(library, "produce-bulk", self._new_topic(), 100)):
-            self._keep(library, produce_bulk_per_s=row["per_second"])
-        if row := self._produce(library, "produce", self._new_topic(), _KIB):
-            self._keep(library, produce_1k_mb_per_s=row["per_second"] * _KIB / 1e6)
+
+    def _produce_only(self, library: Library) -> None:
+        for name, workload, size, measure, scale in (
+            ("produce-bulk", "produce-bulk", 100, "produce_bulk_per_s", 1),
+            ("produce-1k", "produce", _KIB, "produce_1k_mb_per_s", _KIB / 1e6),
+            ("produce-1k-bulk", "produce-bulk", _KIB, "produce_1k_bulk_mb_per_s", _KIB / 1e6),
+        ):
+            offered = library.bulk if workload == "produce-bulk" else not library.only_bulk
+            wanted = offered and name in self._settings.rows
+            if wanted and (row := self._produce(library, workload, self._new_topic(), size)):
+                self._keep(library, **{measure: row["per_second"] * scale})
 
     def _produce(self, library: Library, workload: str, topic: str, size: int) -> dict[str, float]:
-        records = self._records if size < _KIB else self._records // 5
+        records = self._settings.records // (1 if size < _KIB else 5)
         return self._run(
             library,
             workload,
@@ -91,7 +118,7 @@ class Turn:
 
     def _latency(self, library: Library, mode: str) -> None:
         topic = self._new_topic()
-        if row := self._run(library, "latency", topic, rate=_RATE, seconds=self._seconds):
+        if row := self._run(library, "latency", topic, rate=_RATE, seconds=self._settings.seconds):
             figures = {f"{mode}_p50_ms": row["p50_ms"], f"{mode}_p99_ms": row["p99_ms"]}
             self._keep(library, **figures, **{f"{mode}_cpu_us": row["cpu_us"]})
 

@@ -13,6 +13,7 @@ import sys
 from collections.abc import Awaitable
 from typing import Any
 
+from millstream.transport.event_loop import new_event_loop
 from tools.benchmarks.client import percentiles
 from tools.benchmarks.peers.client import Client, Outcome, Rate, Value
 from tools.benchmarks.peers.log_lines import Load
@@ -36,7 +37,9 @@ def _done(outcome: Outcome[Value]) -> Value:
     async def wait() -> Value:
         return await outcome
 
-    return asyncio.run(wait())
+    # Every asyncio library gets uvloop, which Millstream's blocking client uses by itself.
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+        return runner.run(wait())
 
 
 def _row(rate: Rate) -> Row:

@@ -1,12 +1,13 @@
 """Kafka's client aiokafka."""
 
 import asyncio
+import time
 from contextlib import AsyncExitStack
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
-from tools.benchmarks.peers.awaited import consume, produce, read_paced
+from tools.benchmarks.peers.awaited import consume, produce, read_paced, send_first
 from tools.benchmarks.peers.client import LINGER_MS, Rate
 from tools.benchmarks.peers.clients.kafka_topics import KafkaClient
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
@@ -38,6 +39,23 @@ class Client(KafkaClient):
     async def produce(self, topic: str, load: Load) -> Rate:
         async with self._producer(LINGER_MS) as producer:
             return await produce(producer, topic, load)
+
+    async def produce_bulk(self, topic: str, load: Load) -> Rate:
+        async with self._producer(LINGER_MS) as producer:
+            await send_first(producer, topic)
+            count, receipts = 0, []
+            begin = time.perf_counter()
+            batches = [producer.create_batch() for _ in range(PARTITIONS)]
+            for chunk in load.chunks():
+                for partition, key, value in chunk:
+                    while batches[partition].append(key=key, value=value, timestamp=None) is None:
+                        full, batches[partition] = batches[partition], producer.create_batch()
+                        receipts.append(await producer.send_batch(full, topic, partition=partition))
+                count += len(chunk)
+            for partition, batch in enumerate(batches):
+                receipts.append(await producer.send_batch(batch, topic, partition=partition))
+            await asyncio.gather(*receipts)
+            return count, time.perf_counter() - begin
 
     async def consume(self, topic: str, records: int) -> Rate:
         async with self._consumer() as consumer:

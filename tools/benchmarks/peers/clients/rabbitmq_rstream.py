@@ -50,7 +50,7 @@ class Client(client.Client):
 
     async def create_topic(self, topic: str) -> None:
         producer = await self._connect(Producer)
-        for stream in _streams(topic):
+        for stream in streams_of(topic):
             arguments = {"initial-cluster-size": NODES, "queue-leader-locator": "least-leaders"}
             await producer.create_stream(stream, arguments=arguments)
             replicas: list[Any] = []
@@ -60,7 +60,7 @@ class Client(client.Client):
 
     async def leader(self, topic: str) -> str:
         producer = await self._connect(Producer)
-        leader, _ = await self._replicas(producer, _streams(topic)[0])
+        leader, _ = await self._replicas(producer, streams_of(topic)[0])
         await producer.close()
         return str(leader.port)
 
@@ -73,27 +73,34 @@ class Client(client.Client):
             except _RETRIABLE:
                 await asyncio.sleep(_RETRY_S)
 
-    async def produce(self, topic: str, load: Load) -> Rate:
-        """``send`` collects records and sends them every half second."""
-        streams = _streams(topic)
-        window = _Window()
+    async def _used_producer(self, topic: str) -> Any:
+        """Return a producer that has connected to the leader of every stream."""
         producer = await self._connect(Producer)
+        for stream in streams_of(topic):
+            await producer.send_wait(stream, b"first", timeout=_TIMEOUT_S)
+        return producer
+
+    async def produce(self, topic: str, load: Load) -> Rate:
+        streams = streams_of(topic)
+        window = Window()
+        producer = await self._used_producer(topic)
         begin = time.perf_counter()
         for chunk in load.chunks():
             for partition, _, value in chunk:
                 await producer.send(streams[partition], value, on_publish_confirm=window.confirmed)
             window.sent += len(chunk)
+            await flush(producer, topic)
         await window.wait_for_room(0)
         seconds = time.perf_counter() - begin
         await producer.close()
         return window.sent, seconds
 
     async def produce_bulk(self, topic: str, load: Load) -> Rate:
-        window = _Window()
-        producer = await self._connect(Producer)
+        window = Window()
+        producer = await self._used_producer(topic)
         begin = time.perf_counter()
         for chunk in load.chunks():
-            for stream, values in zip(_streams(topic), _by_partition(chunk), strict=True):
+            for stream, values in zip(streams_of(topic), by_partition(chunk), strict=True):
                 for at in range(0, len(values), _BATCH_RECORDS):
                     batch = values[at : at + _BATCH_RECORDS]
                     await window.wait_for_room(_WINDOW_RECORDS)
@@ -123,7 +130,7 @@ class Client(client.Client):
         return count, seconds
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
-        streams = _streams(topic)
+        streams = streams_of(topic)
         # Use one producer per partition, so that losing one leader barely affects the others.
         producers: list[Any] = [None] * PARTITIONS
         locks = [asyncio.Lock() for _ in producers]
@@ -146,7 +153,7 @@ class Client(client.Client):
         await send_paced(records, send, _RETRIABLE)
 
 
-class _Window:
+class Window:
     """Counts the records that were sent but are not confirmed yet."""
 
     def __init__(self) -> None:
@@ -168,20 +175,27 @@ class _Window:
             await self._progress.wait()
 
 
-def _by_partition(chunk: Chunk) -> list[list[bytes]]:
+async def flush(producer: Any, topic: str) -> None:
+    """Send the buffered records now. rstream sends them only every half second, and has no public
+    method for this."""
+    for stream in streams_of(topic):
+        await producer._publish_buffered_messages(stream)
+
+
+def by_partition(chunk: Chunk) -> list[list[bytes]]:
     values: list[list[bytes]] = [[] for _ in range(PARTITIONS)]
     for partition, _, value in chunk:
         values[partition].append(value)
     return values
 
 
-def _streams(topic: str) -> list[str]:
+def streams_of(topic: str) -> list[str]:
     return [f"{topic}-{number}" for number in range(PARTITIONS)]
 
 
 async def _subscribe(consumer: Any, topic: str, receive: Callable[[bytes, object], None]) -> None:
     first = ConsumerOffsetSpecification(OffsetType.FIRST, None)
-    for stream in _streams(topic):
+    for stream in streams_of(topic):
         await consumer.subscribe(
             stream, receive, initial_credit=_CREDIT, offset_specification=first
         )

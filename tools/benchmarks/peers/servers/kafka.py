@@ -24,6 +24,8 @@ class KafkaServers(Servers):
 
     packages = ("confluent-kafka", "aiokafka")
     nodes = NODES
+    # The JVM compiles the hot code only after many requests.
+    warm_up_runs = 8
 
     @classmethod
     def install(cls, programs: Path) -> str:

@@ -32,6 +32,8 @@ class Servers(ABC):
     packages: Sequence[str] = ()
     # Whether acknowledgements can wait for the disks.
     can_sync = True
+    # How many unmeasured runs of a producer precede the measurements.
+    warm_up_runs = 1
 
     def __init__(self, programs: Path, folder: Path) -> None:
         self.programs = programs
