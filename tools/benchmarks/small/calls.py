@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
-from statistics import median
+from statistics import fmean
 
 from millstream_server.local_cluster import LocalCluster
 from tools.benchmarks.small import counted_node
@@ -84,10 +84,10 @@ def counted_brokers(version: Version) -> Iterator[CountedBrokers]:
 
 
 async def calls_in_sequence(brokers: CountedBrokers, records: SingleRecords) -> float:
-    """Return the median calls per record, when each record waits for the previous one.
+    """Return the calls per record, when each record waits for the previous one.
 
     Heartbeats and timers add more calls to a record the slower the machine is. Their calls are
-    therefore counted in idle periods of the same lengths, and that median is subtracted.
+    therefore counted in idle periods of the same lengths, and subtracted.
     """
     busy, idle, durations_s = [], [], []
     async with brokers.counting():
@@ -102,7 +102,12 @@ async def calls_in_sequence(brokers: CountedBrokers, records: SingleRecords) -> 
             before = brokers.total()
             await asyncio.sleep(duration_s)
             idle.append(brokers.total() - before)
-    return median(busy) - median(idle)
+    return _trimmed_mean(busy) - _trimmed_mean(idle)
+
+
+def _trimmed_mean(counts: list[int]) -> float:
+    """Return the mean without the highest tenth, which rare events such as a stall can inflate."""
+    return fmean(sorted(counts)[: len(counts) * 9 // 10])
 
 
 def listing(calls: Counter[tuple[str, str]], records: int, lines: int) -> str:

@@ -1,0 +1,50 @@
+"""The benchmarks run, count only successful requests, and compare the right figures."""
+
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.cluster.released import unpack_release
+from tools.benchmarks.peers.table import advantages, rivals
+from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
+from tools.benchmarks.small.versions import BenchmarkError
+from tools.figures import ROOT
+
+
+def test_raw_senders_stop_at_a_rejected_request(shared_node) -> None:
+    for sender in (
+        KafkaSender(shared_node.kafka_bootstrap, "missing", 99),
+        GrpcSender(shared_node.address, b"missing-topic-id", 0),
+    ):
+        with sender.socket, pytest.raises(BenchmarkError, match="a request failed"):
+            send_for([sender], 0)
+
+
+def test_large_records_are_compared_with_the_fastest_method_of_rabbitmq() -> None:
+    columns = {
+        "RabbitMQ, rstream": {"produce_1k_mb_per_s": [20], "produce_1k_bulk_mb_per_s": [40]},
+        "RabbitMQ, rstream sub-entries": {"produce_1k_bulk_mb_per_s": [10, 50, 60]},
+    }
+    best = rivals(columns)["RabbitMQ's best method"]
+    assert advantages({"produce_1k_mb_per_s": [100]}, best) == {"produce_1k_mb_per_s": [2]}
+
+
+@pytest.mark.campaign
+def test_bench_small_measures_every_part_in_both_versions(tmp_path) -> None:
+    unpack_release(tmp_path, "HEAD")  # This skips the test outside a git clone.
+    sizes = {"BASELINE": "HEAD", "ONLY": "", "REPEAT": "1", "SECONDS": "1", "MEGABYTES": "3"}
+    done = subprocess.run(
+        [sys.executable, "-m", "tools.benchmarks.small"],
+        cwd=ROOT,
+        env={**os.environ, **sizes},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout.splitlines()[-1])["figures"]
+    assert {"calls", "fsync_cpu_us", "kafka_per_s", "pipe_logs_mb_per_s"} <= figures.keys()
+    assert all(row["ratio"] for row in figures.values())
