@@ -55,13 +55,14 @@ class RecordFormat:
         """``null`` is written for null keys and values. Raises ValueError for an unknown
         placeholder."""
         verbs = _verbs(null)
+        self._null = null
         self._pieces = _compile(text, verbs)
         self.uses_keys = verbs["k"] in self._pieces or verbs["K"] in self._pieces
         self.uses_headers = verbs["h"] in self._pieces
 
     def render(self, batch: RecordColumns) -> bytes:
         """Format the records of a batch."""
-        return _combine([piece(batch) for piece in self._pieces], len(batch.offsets))
+        return _combine([piece(batch) for piece in self._pieces], len(batch.offsets), self._null)
 
 
 class JsonFormat:
@@ -110,8 +111,9 @@ class JsonFormat:
         return b", " + self._add_spaces(self._encode(fields), indent=0)[1:-1] if fields else b""
 
 
-def _combine(parts: Iterable[Part], count: int) -> bytes:
-    """Return the output for ``count`` records, each of which consists of these parts."""
+def _combine(parts: Iterable[Part], count: int, null: bytes = b"") -> bytes:
+    """Return the output for ``count`` records, each of which consists of these parts. ``null`` is
+    written for None in a column."""
     template = end = b""
     columns = []
     for part in parts:
@@ -123,8 +125,15 @@ def _combine(parts: Iterable[Part], count: int) -> bytes:
             end = b""
     if not columns:
         return end * count
+    try:
+        return _fill(template, columns, end)
+    except TypeError:  # Searching every column for None beforehand would slow the usual case.
+        return _fill(template, [[null if x is None else x for x in one] for one in columns], end)
+
+
+def _fill(template: bytes, columns: Sequence[Sequence[Any]], end: bytes) -> bytes:
     rows = columns[0] if template == b"%b" else map(template.__mod__, zip(*columns, strict=True))
-    return end.join([*rows, b""])
+    return end.join(rows) + end
 
 
 def _each_distinct(render: Callable[[Any], bytes], items: Sequence[Any]) -> list[bytes]:
@@ -199,10 +208,7 @@ def _constant(value: bytes) -> Piece:
 
 def _verbs(null: bytes) -> dict[str, Piece]:
     def data(items: Sequence[bytes | None] | None) -> Part:
-        if items is None:
-            return null
-        # `all` is much faster than a search for None, which compares every item.
-        return b"%b", items if all(items) else [null if item is None else item for item in items]
+        return null if items is None else (b"%b", items)
 
     def length(items: Sequence[bytes | None] | None) -> Part:
         if items is None:

@@ -56,6 +56,7 @@ def test_formats(text: str, expected: bytes):
 def test_null_and_empty_can_be_distinguished():
     form = RecordFormat("%k|%K|%v|%V", null=b"NULL")
     assert render(form, Read(key=None, value=b"")) == b"NULL|-1||0"
+    assert render(RecordFormat("%v;", null=b"-"), Read(value=None), Read(value=b"")) == b"-;;"
     assert render(RecordFormat("%k%v"), Read(key=None, value=None)) == b""
 
 
