@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from functools import partial
 from inspect import isawaitable
 from types import TracebackType
 from typing import Any, Self, TypeVar, Unpack
@@ -293,7 +294,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         returns at most ``max_records`` records, which defaults to max.poll.records.
         """
         limit = self._config.max_poll_records if max_records is None else max_records
-        records = await self._poll(lambda: self._core.delivery.take(limit) or None, timeout_ms)
+        records = await self._poll(partial(self._core.delivery.take, limit), timeout_ms)
         return records or {}
 
     async def consume(
@@ -306,7 +307,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         out: list[ConsumerRecord] = []
 
         def take() -> bool | None:
-            for records in self._core.delivery.take(num_messages - len(out)).values():
+            for records in (self._core.delivery.take(num_messages - len(out)) or {}).values():
                 out.extend(records)
             return len(out) >= num_messages or None
 
@@ -371,7 +372,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             while True:
                 if self._handling is not None or core.rebalance_events:
                     await self._handle_events()
-                taken = self._take(take)
+                taken = take()
                 if core.has_effects:
                     self._pump()
                 if taken is not None:
@@ -401,10 +402,6 @@ class AsyncConsumer(UnsupportedConsumerNames):
                 raise
             return False  # The connection failure has been logged.
         return True
-
-    def _take(self, take: Callable[[], T | None]) -> T | None:
-        """Take records, which may call the application's deserializers."""
-        return take()
 
     async def _check_session(self) -> None:
         """Let other tasks run, and stop the iteration if the session has ended."""

@@ -32,7 +32,8 @@ class Delivery:
     @property
     def has_ready(self) -> bool:
         """True if there may be records to deliver."""
-        return self.chunk is not None or self._fetcher.has_ready
+        ready = self._fetcher.ready
+        return self.chunk is not None or bool(ready and any(one.deliverable for one in ready))
 
     def mark_processed(self) -> None:
         """Record that the application has processed all delivered records."""
@@ -99,8 +100,8 @@ class Delivery:
         """Forget a partition that is no longer read."""
         self._touched.pop(name, None)
 
-    def take(self, records_max: int) -> Records:
-        """Return up to ``records_max`` records, grouped by partition and in offset order."""
+    def take(self, records_max: int) -> Records | None:
+        """Return up to ``records_max`` records by partition and in offset order, or None."""
         out: Records = {}
         left = records_max
         while left > 0:
@@ -115,7 +116,7 @@ class Delivery:
                 out.setdefault(partition.name, []).extend(records)
                 if partition.position is not None:
                     self._taken.append((partition, records, partition.position))
-        return out
+        return out or None
 
     def take_columns(self) -> ConsumerBatch | None:
         """Return the rest of one batch as columns, or None if no records are ready."""
@@ -161,6 +162,6 @@ class Delivery:
     def _next(self) -> Chunk | None:
         if self.chunk is not None:
             self.update_position()
-        if self.chunk is None:
+        if self.chunk is None and self._fetcher.ready:
             self.chunk = self._fetcher.next_chunk()
         return self.chunk

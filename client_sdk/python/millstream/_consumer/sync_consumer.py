@@ -59,10 +59,15 @@ class _Reader(AsyncConsumer):
         self._core.undo_poll()
         self._pump()
 
-    def _take(self, take: Callable[[], T | None]) -> T | None:
+    def _poll(
+        self, take: Callable[[], T | None], timeout_ms: int | None
+    ) -> Coroutine[Any, Any, T | None]:
         config = self._config
-        if config.key_deserializer is None and config.value_deserializer is None:
-            return take()
+        if config.key_deserializer is not None or config.value_deserializer is not None:
+            take = partial(self._take_in_polling_thread, take)
+        return super()._poll(take, timeout_ms)
+
+    def _take_in_polling_thread(self, take: Callable[[], T | None]) -> T | None:
         return call_while_loop_waits(take) if self._core.delivery.has_ready else take()
 
     async def _handle_events(self) -> None:

@@ -77,7 +77,8 @@ class Fetcher:
         self._limits = limits
         self._backoff_ms = backoff_ms
         self._token = 0
-        self._ready: deque[Partition] = deque()
+        # The partitions that may have records to deliver.
+        self.ready: deque[Partition] = deque()
         # For each node, when to reopen its stream, and the number of attempts since its last
         # response.
         self._node_retry: dict[int, tuple[int, int]] = {}
@@ -254,7 +255,7 @@ class Fetcher:
     def _queue(self, partition: Partition) -> None:
         if partition.buffer and not partition.queued and partition.deliverable:
             partition.queued = True
-            self._ready.append(partition)
+            self.ready.append(partition)
 
     # --- received batches ------------------------------------------------------------------------
 
@@ -316,23 +317,18 @@ class Fetcher:
 
     # --- delivery --------------------------------------------------------------------------------
 
-    @property
-    def has_ready(self) -> bool:
-        """True if ``next_chunk`` may return records."""
-        return bool(self._ready) and any(partition.deliverable for partition in self._ready)
-
     def put_back(self, partition: Partition, chunk: Chunk) -> None:
         """Put the rest of a chunk back into the buffer, so that it is delivered first."""
         if self.partitions.get(partition.name) is partition and not partition.revoked:
             partition.buffer.appendleft(chunk)
             if not partition.queued and partition.deliverable:
                 partition.queued = True
-                self._ready.appendleft(partition)
+                self.ready.appendleft(partition)
 
     def next_chunk(self) -> Chunk | None:
         """Return the next ready records, visiting partitions round-robin, or None."""
-        while self._ready:
-            partition = self._ready.popleft()
+        while self.ready:
+            partition = self.ready.popleft()
             partition.queued = False
             while partition.buffer and partition.deliverable:
                 chunk = self._take(partition)
@@ -456,8 +452,8 @@ class Fetcher:
 
         With ``decode_columns``, batches are combined until they have ``combined_max`` records.
         """
-        while self._ready:
-            partition = self._ready.popleft()
+        while self.ready:
+            partition = self.ready.popleft()
             partition.queued = False
             while partition.buffer and partition.deliverable:
                 item = partition.buffer[0]

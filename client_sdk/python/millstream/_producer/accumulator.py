@@ -85,13 +85,10 @@ class Accumulator:
         """Close the first ``count`` drafts of a queue, or all of them if ``count`` is None."""
         left = len(queue.drafts) if count is None else count
         for _ in range(left):
-            # End the draft before removing it. Other threads can only tell that it may still grow
+            # Close the batch before removing it. Other threads can only tell that it may still grow
             # while it is in the queue.
-            draft = queue.drafts[0].draft
-            if draft is not None:
-                draft.end()
+            self._returned += queue.drafts[0].close()
             batch = queue.drafts.popleft()
-            self._returned += batch.close()
             self._closed += batch.bytes
             queue.sealed.append(batch)
 

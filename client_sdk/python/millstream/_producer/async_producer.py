@@ -138,9 +138,11 @@ class AsyncProducer(UnsupportedProducerNames):
         and BufferFullError or TimedOutError after max.block.ms. In all these cases the record is
         not sent.
         """
-        if not self._loop_runs():
+        # Python optimizes these loads, but not a direct call of an instance attribute.
+        loop_runs, append = self._loop_runs, self._core.append
+        if not loop_runs():
             self._check()
-        place = self._core.append(topic, value, key, headers, partition, timestamp_ms)
+        place = append(topic, value, key, headers, partition, timestamp_ms)
         if place is None:
             place = await self._append_later(topic, value, key, headers, partition, timestamp_ms)
         receipt = AsyncReceipt(place)

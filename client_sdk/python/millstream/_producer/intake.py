@@ -221,7 +221,8 @@ class Intake:
                 lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
             draft = lane.draft
             free_bytes = draft.free_bytes - size
-            now_s = self._wall_s()
+            wall_s = self._wall_s  # Python optimizes this load, but not `self._wall_s()`.
+            now_s = wall_s()
             if (
                 free_bytes < 0
                 or timestamp_ms is not None

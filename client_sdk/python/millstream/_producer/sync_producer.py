@@ -137,7 +137,8 @@ class Producer(UnsupportedProducerNames):
         ForkedError, and BufferFullError or TimedOutError after max.block.ms. In all these cases the
         record is not sent.
         """
-        place = self._core.append(topic, value, key, headers, partition, timestamp_ms)
+        append = self._core.append  # Python optimizes this load, but not a direct call.
+        place = append(topic, value, key, headers, partition, timestamp_ms)
         if place is None:
             place = self._append_later(topic, value, key, headers, partition, timestamp_ms)
         return Receipt(place)
@@ -178,7 +179,8 @@ class Producer(UnsupportedProducerNames):
         blocking. Call ``poll``, and then retry. The other errors are the same as for ``send``.
         """
         on_delivery = on_delivery or callback
-        place = self._core.append(topic, value, key, headers, partition, timestamp, on_delivery)
+        append = self._core.append
+        place = append(topic, value, key, headers, partition, timestamp, on_delivery)
         if place is None:
             self._dispatcher.check()
             if topic in self._accumulator.topics:
