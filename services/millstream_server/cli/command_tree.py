@@ -14,7 +14,6 @@ from typer.core import TyperCommand, TyperGroup
 from millstream_server.cli.help import format_help
 from millstream_server.cli.invocation.failures import EXIT_ERROR
 from millstream_server.cli.invocation.invocation import Access, with_common_options
-from millstream_server.cli.invocation.plain_values import PlainValues
 
 
 @dataclass(frozen=True)
@@ -151,7 +150,7 @@ COMMANDS: Sequence[Command | Group] = (
 )
 
 
-class LazyGroup(PlainValues, TyperGroup):
+class LazyGroup(TyperGroup):
     """A group that builds each of its commands on first use. By default it is the root group."""
 
     def __init__(self, entries: Sequence[Command | Group] = COMMANDS, **settings: Any) -> None:
@@ -167,7 +166,7 @@ class LazyGroup(PlainValues, TyperGroup):
         return format_help(self, ctx.command_path)
 
 
-class _CommandWithHelp(PlainValues, TyperCommand):
+class _CommandWithHelp(TyperCommand):
     def get_help(self, ctx: Any) -> str:
         return format_help(self, ctx.command_path)
 
