@@ -335,9 +335,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
     ) -> list[ConsumerBatch]:
         """Like ``consume_batch``, but return the available batches, and combine small ones.
 
-        Whole batches are added until there are at least max.poll.records records. With
-        ``keys=False`` or ``headers=False``, that column need not be decoded and may be None.
-        Returns an empty list after ``timeout`` seconds.
+        Whole batches are added until there are at least max.poll.records records, or until their
+        uncompressed size exceeds a sixteenth of fetch.max.bytes. With ``keys=False`` or
+        ``headers=False``, that column need not be decoded and may be None. Returns an empty list
+        after ``timeout`` seconds.
         """
         take, limit = self._core.delivery.take_batches, self._config.max_poll_records
         batches = await self._poll(

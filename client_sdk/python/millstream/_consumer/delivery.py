@@ -120,32 +120,38 @@ class Delivery:
 
     def take_columns(self) -> ConsumerBatch | None:
         """Return the rest of one batch as columns, or None if no records are ready."""
-        taken: ConsumerBatch | None = self._take_columns(decode_columns)
+        taken: ConsumerBatch | None = self._take_columns(decode_columns)[0]
         return taken
 
     def take_batches(self, records_max: int, *, keys: bool, headers: bool) -> list[ConsumerBatch]:
-        """Return whole batches as columns, until they have ``records_max`` records or more."""
+        """Return whole batches as columns, until they have ``records_max`` records or the
+        fetcher's ``delivery_bytes``."""
         decode = partial(decode_columns, keys=keys, headers=headers)
         batches = []
-        left = records_max
-        while left > 0 and (batch := self._take_columns(decode, left)) is not None:
+        left, bytes_left = records_max, self._fetcher.delivery_bytes
+        while left > 0 and bytes_left >= 0:
+            batch, size = self._take_columns(decode, left)
+            if batch is None:
+                break
             batches.append(batch)
             left -= len(batch)
+            bytes_left -= size
         return batches
 
     def take_arrow(self) -> Any:
         """Like ``take_columns``, but return a ``pyarrow.RecordBatch``."""
-        return self._take_columns(decode_to_arrow)
+        return self._take_columns(decode_to_arrow)[0]
 
-    def _take_columns(self, decode: DecodeColumns, combined_max: int = 0) -> Any:
+    def _take_columns(self, decode: DecodeColumns, combined_max: int = 0) -> tuple[Any, int]:
+        """Return the next columns or None, and the size of their payloads."""
         self.withdraw()
         taken = self._fetcher.next_columns(decode, combined_max)
         if taken is None:
-            return None
-        partition, columns, position = taken
+            return None, 0
+        partition, columns, position, size = taken
         partition.position = position
         self._touched[partition.name] = partition
-        return columns
+        return columns, size
 
     def iterate(self) -> Iterator[ConsumerRecord] | None:
         """Return an iterator over the next records, or None if no records are ready.

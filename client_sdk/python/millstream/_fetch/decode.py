@@ -20,6 +20,8 @@ from millstream.record.batch import (
 )
 from millstream.record.columns import Columns, CorruptRecordsError, decode_records
 from millstream.record.compression import (
+    NONE,
+    UNCOMPRESSED_BYTES_MAX,
     DecompressionError,
     UnsupportedCodecError,
     decompress,
@@ -57,6 +59,8 @@ class DecodedBatch(NamedTuple):
     next_offset: int
     # Leader epoch of the batch.
     leader_epoch: int
+    # Size of the uncompressed payload, or 0 if it was not decoded.
+    payload_bytes: int = 0
     # A deserializer's error for the record at `next_offset`. The earlier records are valid.
     failure: Exception | None = None
 
@@ -78,7 +82,7 @@ def decode_batch(
     epoch, next_offset = header.leader_epoch, header.next_offset
     if header.attributes & ATTRIBUTE_CONTROL or next_offset <= position or not header.record_count:
         return DecodedBatch([], next_offset, epoch)
-    columns = _columns(batch, header)
+    columns, size = _columns(batch, header)
     offsets = _offsets(header, columns)
     timestamps = _timestamps(header, columns, log_append_time)
     failure = None
@@ -95,7 +99,7 @@ def decode_batch(
     found = list(_records(partition, epoch, offsets, timestamps, columns))
     if position > header.base_offset:
         del found[: _skipped(offsets, position)]
-    return tuple.__new__(DecodedBatch, (found, next_offset, epoch, failure))
+    return tuple.__new__(DecodedBatch, (found, next_offset, epoch, size, failure))
 
 
 def _records(
@@ -139,25 +143,25 @@ def decode_columns(
     check_crcs: bool,
     keys: bool = True,
     headers: bool = True,
-) -> tuple[ConsumerBatch | None, int, int]:
-    """Like ``decode_batch``, but returns (columns or None, next offset, leader epoch).
+) -> tuple[ConsumerBatch | None, int, int, int]:
+    """Like ``decode_batch``, but return (columns or None, next offset, leader epoch, payload size).
 
     The keys and the headers are left out if their argument is False.
     """
     header = _checked_header(batch, check_crcs)
     epoch, next_offset = header.leader_epoch, header.next_offset
     if header.is_control or next_offset <= position or not header.record_count:
-        return None, next_offset, epoch
-    columns = _columns(batch, header, keys, headers)
+        return None, next_offset, epoch, 0
+    columns, size = _columns(batch, header, keys, headers)
     offsets = _offsets(header, columns)
     timestamps = _timestamps(header, columns, log_append_time)
     found: list[Any] = [offsets, timestamps, columns.keys, columns.values, columns.headers]
     if position > offsets[0]:
         first = _skipped(offsets, position)
         if first == len(offsets):
-            return None, next_offset, epoch
+            return None, next_offset, epoch, size
         found = [column and column[first:] for column in found]
-    return ConsumerBatch(*partition, epoch, *found), next_offset, epoch
+    return ConsumerBatch(*partition, epoch, *found), next_offset, epoch, size
 
 
 def concatenate(batches: Sequence[ConsumerBatch]) -> ConsumerBatch:
@@ -195,14 +199,14 @@ def decode_to_arrow(
     *,
     log_append_time: bool,
     check_crcs: bool,
-) -> tuple[Any, int, int]:
+) -> tuple[Any, int, int, int]:
     """Like ``decode_columns``, but return a ``pyarrow.RecordBatch``."""
     header = _checked_header(batch, check_crcs)
-    made = None
+    made, payload = None, b""
     if not header.is_control and header.next_offset > position and header.record_count:
         payload = decompress(header.codec, batch[header.payload_start :])
         made = decode_arrow(partition, header, payload, position, log_append_time=log_append_time)
-    return made, header.next_offset, header.leader_epoch
+    return made, header.next_offset, header.leader_epoch, len(payload)
 
 
 def _deserialize(
@@ -246,9 +250,15 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     return header
 
 
-def _columns(batch: bytes, header: BatchHeader, keys: bool = True, headers: bool = True) -> Columns:
-    payload = decompress(header.attributes & CODEC_MASK, batch[header.payload_start :])
-    return decode_records(payload, header.record_count, keys=keys, headers=headers)
+def _columns(
+    batch: bytes, header: BatchHeader, keys: bool = True, headers: bool = True
+) -> tuple[Columns, int]:
+    """Return the columns and the size of the uncompressed payload."""
+    codec, data, start = header.attributes & CODEC_MASK, batch, header.payload_start
+    if codec != NONE or header.size > UNCOMPRESSED_BYTES_MAX:
+        data, start = decompress(codec, batch[start:]), 0
+    columns = decode_records(data, header.record_count, start=start, keys=keys, headers=headers)
+    return columns, len(data) - start
 
 
 def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:

@@ -44,12 +44,14 @@ NEVER_MS = 1 << 62
 IDLE_STREAM_MS_MAX = 10_000
 # Small batches are delivered together, up to this many records and this fraction of the window.
 _CHUNK_RECORDS = 2_000
+# Combining columns copies them, which is worthwhile only for batches with few records.
+_COMBINED_COLUMNS_RECORDS = 500
 _CHUNK_WINDOW_PART = 1 / 16
 # The base offset, leader epoch and last offset delta in the canonical header (record.proto).
 _PLACE_IN_LOG = Struct("<15xQxI20xI")
 
 
-DecodeColumns = Callable[..., tuple[Any, int, int]]
+DecodeColumns = Callable[..., tuple[Any, int, int, int]]
 # Takes a topic id, a partition and a node to avoid. Returns the replica to read from, or None if
 # the partition has no leader.
 FindSource = Callable[[bytes, int, int | None], Source | None]
@@ -75,6 +77,8 @@ class Fetcher:
         self.credit_due = False
         self._by_key: dict[PartitionKey, Partition] = {}
         self._limits = limits
+        # No further batch is added to a delivery once its uncompressed payloads have this size.
+        self.delivery_bytes = int(limits.window_bytes * _CHUNK_WINDOW_PART)
         self._backoff_ms = backoff_ms
         self._token = 0
         # The partitions that may have records to deliver.
@@ -383,8 +387,8 @@ class Fetcher:
         if self._deserializers != Deserializers():
             return position
         parts = [records]
-        position = self._take_following(
-            partition, decode_batch, _bytes_of, parts, position, _CHUNK_RECORDS
+        position, _ = self._take_following(
+            partition, decode_batch, parts, decoded.payload_bytes, position, _CHUNK_RECORDS
         )
         for part in parts[1:]:
             records += part
@@ -394,30 +398,32 @@ class Fetcher:
         self,
         partition: Partition,
         decode: Callable[..., tuple[Any, ...]],
-        bytes_of: Callable[[Any], int],
         parts: list[Any],
+        size: int,
         position: OffsetAndEpoch,
         records_max: int,
-    ) -> OffsetAndEpoch:
+    ) -> tuple[OffsetAndEpoch, int]:
         """Decode the batches after ``parts[0]`` that have its leader epoch, and append them to
-        ``parts`` until it has ``records_max`` records. Returns the position after them."""
+        ``parts`` until it has ``records_max`` records.
+
+        ``size`` is the payload size of ``parts[0]``. Returns the position after all parts, and
+        their total payload size.
+        """
         buffer, offset, count = partition.buffer, position.offset, len(parts[0])
         if count >= records_max:
-            return position
-        # Compressed records may be much larger than they were in the window.
-        bytes_left = self._limits.window_bytes * _CHUNK_WINDOW_PART - bytes_of(parts[0])
+            return position, size
         while count < records_max and buffer:
             push = buffer[0]
-            if not isinstance(push, Push) or len(push.batches[0]) > bytes_left:
+            if not isinstance(push, Push) or size + len(push.batches[0]) > self.delivery_bytes:
                 break
             try:
-                part, next_offset, epoch = decode(
+                part, next_offset, epoch, payload_bytes = decode(
                     partition.name,
                     push.batches[0],
                     offset,
                     log_append_time=push.log_append_time,
                     check_crcs=self._check_crcs,
-                )[:3]
+                )[:4]
             except (*BatchDamage, NoCodec):
                 break
             if epoch != position.epoch:
@@ -427,8 +433,8 @@ class Fetcher:
             if part:
                 parts.append(part)
                 count += len(part)
-                bytes_left -= bytes_of(part)
-        return OffsetAndEpoch(offset, position.epoch)
+                size += payload_bytes  # A compressed batch may be much larger than in the window.
+        return OffsetAndEpoch(offset, position.epoch), size
 
     def _next_batch(self, partition: Partition, push: Push) -> bytes:
         batch = push.take()
@@ -447,11 +453,14 @@ class Fetcher:
 
     def next_columns(
         self, decode: DecodeColumns = decode_columns, combined_max: int = 0
-    ) -> tuple[Partition, Any, OffsetAndEpoch] | None:
+    ) -> tuple[Partition, Any, OffsetAndEpoch, int] | None:
         """Like ``next_chunk``, but as columns, by ``decode_columns`` or ``decode_to_arrow``.
 
-        With ``decode_columns``, batches are combined until they have ``combined_max`` records.
+        With ``decode_columns``, small batches are combined until they have ``combined_max``
+        records, or ``_COMBINED_COLUMNS_RECORDS`` if that is less. Returns the partition, the
+        columns, the position after them, and the size of the payloads that this call has decoded.
         """
+        combined_max = min(combined_max, _COMBINED_COLUMNS_RECORDS)
         while self.ready:
             partition = self.ready.popleft()
             partition.queued = False
@@ -462,26 +471,27 @@ class Fetcher:
                     self._queue(partition)
                     columns = as_columns(item.records)
                     made = columns.to_arrow() if decode is decode_to_arrow else columns
-                    return partition, made, item.next_position
+                    return partition, made, item.next_position, 0
                 if isinstance(item, Failure):
                     self._take(partition)
                     continue
                 taken = self._take_columns(partition, item, decode)
                 if taken is not None:
-                    parts = [taken[0]]
-                    position = self._take_following(
-                        partition, decode, _bytes_of_columns, parts, taken[1], combined_max
+                    columns, position, size = taken
+                    parts = [columns]
+                    position, size = self._take_following(
+                        partition, decode, parts, size, position, combined_max
                     )
                     self._queue(partition)
-                    return partition, concatenate(parts), position
+                    return partition, concatenate(parts), position, size
         return None
 
     def _take_columns(
         self, partition: Partition, push: Push, decode: DecodeColumns
-    ) -> tuple[Any, OffsetAndEpoch] | None:
+    ) -> tuple[Any, OffsetAndEpoch, int] | None:
         batch = self._next_batch(partition, push)
         try:
-            columns, next_offset, epoch = decode(
+            columns, next_offset, epoch, size = decode(
                 partition.name,
                 batch,
                 _offset(partition),
@@ -495,7 +505,7 @@ class Fetcher:
         if columns is None:
             partition.skip_to(position)
             return None
-        return columns, position
+        return columns, position, size
 
     def _damaged(self, partition: Partition, error: Exception) -> None:
         """Refetch a corrupt batch once before failing, in case it was corrupted in transit."""
@@ -574,13 +584,3 @@ def as_columns(records: list[ConsumerRecord]) -> ConsumerBatch:
         values,
         headers,
     )
-
-
-def _bytes_of(records: list[ConsumerRecord]) -> int:
-    """Return the total size of the values."""
-    return sum(len(record.value) for record in records if record.value)
-
-
-def _bytes_of_columns(batch: ConsumerBatch) -> int:
-    """Return the total size of the values."""
-    return sum(map(len, filter(None, batch.values or ())))

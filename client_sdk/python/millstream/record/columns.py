@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from millstream.record.wire import RawHeaderColumns, RawRecords, encode_varint
+from millstream.record.wire import RawHeaderColumns, RawRecords, decode_varint, encode_varint
 from millstream.v1 import record_pb2
 
 RecordHeaders = Sequence[tuple[str, bytes | None]]
@@ -24,6 +24,7 @@ TIMESTAMP_DELTA_MS_MAX = (1 << 31) - 1
 
 _KEY_ENDS = record_pb2.Records.KEY_ENDS_FIELD_NUMBER
 _VALUE_ENDS = record_pb2.Records.VALUE_ENDS_FIELD_NUMBER
+_VALUES = record_pb2.Records.VALUES_FIELD_NUMBER
 _TIMESTAMP_DELTAS_MS = record_pb2.Records.TIMESTAMP_DELTAS_MS_FIELD_NUMBER
 _HEADERS = record_pb2.Records.HEADERS_FIELD_NUMBER
 _OFFSET_DELTAS = record_pb2.Records.OFFSET_DELTAS_FIELD_NUMBER
@@ -33,6 +34,8 @@ _BYTE_FIELDS = attrgetter(
     "key_ends", "keys", "null_keys", "value_ends", "values", "null_values",
     "timestamp_deltas_ms", "offset_deltas",
 )  # fmt: skip
+# From this payload size on, locating the values costs less than letting Protobuf copy them.
+_LARGE_BYTES = 32 * 1024
 
 
 class CorruptRecordsError(ValueError):
@@ -131,8 +134,11 @@ def parse_records(payload: bytes, count: int) -> Any:
     return _parse(payload, count)[0]
 
 
-def _parse(payload: bytes, count: int) -> tuple[Any, tuple[bytes, ...]]:
-    """Like ``parse_records``, but also return ``_BYTE_FIELDS``, since each access copies them."""
+def _parse(payload: bytes, count: int, value_bytes: int = 0) -> tuple[Any, tuple[bytes, ...]]:
+    """Like ``parse_records``, but also return ``_BYTE_FIELDS``, since each access copies them.
+
+    ``value_bytes`` is the size of the values if the caller has removed them from the payload.
+    """
     try:
         records = RawRecords.FromString(payload)
         fields = _BYTE_FIELDS(records)
@@ -149,8 +155,8 @@ def _parse(payload: bytes, count: int) -> tuple[Any, tuple[bytes, ...]]:
     width = 4 * count
     key_ends, keys, null_keys, value_ends, values, null_values, timestamps, offsets = fields
     if key_ends or keys:
-        _check_ends("key", key_ends, keys, width)
-    _check_ends("value", value_ends, values, width)
+        _check_ends("key", key_ends, len(keys), width)
+    _check_ends("value", value_ends, value_bytes or len(values), width)
     if null_keys or null_values:
         for name, nulls in (("null_keys", null_keys), ("null_values", null_values)):
             if len(nulls) % 4 or len(nulls) > width:
@@ -178,17 +184,15 @@ def _misses_something(records: Any, payload: bytes) -> bool:
     )
 
 
-def _check_ends(name: str, ends: bytes, data: bytes, width: int) -> None:
+def _check_ends(name: str, ends: bytes, size: int, width: int) -> None:
     if not ends:
-        if data:
+        if size:
             raise CorruptRecordsError(f"the {name}s have no end positions")
         return
     if len(ends) != width:
         raise CorruptRecordsError(f"{len(ends) // 4} {name} end positions for {width // 4} records")
-    if int.from_bytes(ends[-4:], "little") != len(data):
-        raise CorruptRecordsError(
-            f"{name} end positions do not match a buffer of {len(data)} bytes"
-        )
+    if int.from_bytes(ends[-4:], "little") != size:
+        raise CorruptRecordsError(f"{name} end positions do not match a buffer of {size} bytes")
 
 
 def _check_headers(headers: Any, width: int) -> None:
@@ -210,6 +214,7 @@ def decode_records(
     payload: bytes,
     count: int,
     *,
+    start: int = 0,
     name_errors: str = "replace",
     keys: bool = True,
     values: bool = True,
@@ -217,20 +222,47 @@ def decode_records(
 ) -> Columns:
     """Decode an uncompressed payload of ``count`` records. Raises CorruptRecordsError.
 
-    Header names that are not valid UTF-8 are handled as in ``bytes.decode``. The keys, values or
-    headers are left out if their argument is False.
+    The bytes before ``start`` are ignored. Header names that are not valid UTF-8 are handled as in
+    ``bytes.decode``. The keys, values or headers are left out if their argument is False.
     """
-    records, fields = _parse(payload, count)
-    key_ends, key_data, null_keys, value_ends, value_data, null_values, timestamps, offsets = fields
+    if len(payload) >= _LARGE_BYTES and (found := _find_values(payload, start)):
+        tag_at, values_at, end = found
+        records, fields = _parse(payload[start:tag_at] + payload[end:], count, end - values_at)
+        value_data = payload
+    else:
+        records, fields = _parse(payload[start:], count)
+        value_data, values_at = fields[4], 0
+    key_ends, key_data, null_keys, value_ends, _, null_values, timestamps, offsets = fields
     headers = headers and records.HasField("headers")
     columns = (
         _split(key_ends, key_data, null_keys) if keys and key_ends else None,
-        _split(value_ends, value_data, null_values) if values and value_ends else None,
+        _split(value_ends, value_data, null_values, values_at) if values and value_ends else None,
         memoryview(timestamps).cast("i").tolist() if timestamps else None,
         _take_headers(records.headers, name_errors) if headers else None,
         memoryview(offsets).cast("I").tolist() if offsets else None,
     )
     return tuple.__new__(Columns, columns)
+
+
+def _find_values(payload: bytes, at: int) -> tuple[int, int, int] | None:
+    """Return the positions of the values' tag, of their first byte and of their end.
+
+    Returns None unless the fields from ``at`` on are laid out as ``encode_records`` writes them:
+    length-delimited and in ascending order. Protobuf then parses or rejects the whole payload.
+    """
+    found, previous, size = None, 0, len(payload)
+    while at < size:
+        number, wire_type = divmod(payload[at], 8)
+        if wire_type != 2 or not previous < number < len(_TAGS):
+            return None
+        try:
+            length, begin = decode_varint(payload, at + 1, size)
+        except ValueError:
+            return None
+        if number == _VALUES:
+            found = at, begin, begin + length
+        previous, at = number, begin + length
+    return found if at == size else None
 
 
 def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, list[int] | None]:
@@ -239,11 +271,13 @@ def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, 
     return columns.keys, columns.offset_deltas
 
 
-def _split(ends: bytes, data: bytes, nulls: bytes) -> list[Any]:
-    """Split a column whose last end position is known to match the data."""
+def _split(ends: bytes, data: bytes, nulls: bytes, start: int = 0) -> list[Any]:
+    """Split the column at ``start``, whose last end position is known to match its size."""
     items: list[bytes | None] = [data]
-    if len(ends) != 4:
-        items = list(map(BytesIO(data).read, _lengths(ends, len(data))))
+    if len(ends) != 4 or start:
+        column = BytesIO(data)  # This shares the bytes.
+        column.seek(start)
+        items = list(map(column.read, _lengths(ends)))
     for index in memoryview(nulls).cast("I").tolist() if nulls else ():
         if index >= len(items) or items[index]:
             raise CorruptRecordsError("a null index is out of range, or its entry is not empty")
@@ -251,14 +285,14 @@ def _split(ends: bytes, data: bytes, nulls: bytes) -> list[Any]:
     return items
 
 
-def _lengths(ends: bytes, total: int) -> list[int]:
+def _lengths(ends: bytes) -> list[int]:
     """Return the difference between each end position and the previous one."""
     # The column is read as one large number, so that a single subtraction yields all differences.
     number = int.from_bytes(ends, "little")
     differences = (number - (number << 32)).to_bytes(len(ends) + 4, "little", signed=True)
     lengths = memoryview(differences).cast("I")[:-1].tolist()
     # Each negative difference wraps around, which adds at least 2**32 - 1 to the sum.
-    if sum(lengths) != total:
+    if sum(lengths) != int.from_bytes(ends[-4:], "little"):
         raise CorruptRecordsError("end positions are not in ascending order")
     return lengths
 

@@ -149,7 +149,7 @@ def test_a_decompression_bomb_is_refused() -> None:
 
 def test_columns_hold_the_same_as_records() -> None:
     batch = stored_batch([b"a", None, b"c"], base_offset=10, keys=[None, b"k", b""])
-    columns, next_offset, epoch = decode_columns(
+    columns, next_offset, epoch, _ = decode_columns(
         LOGS, batch, 11, log_append_time=False, check_crcs=True
     )
     assert columns is not None
@@ -160,7 +160,7 @@ def test_columns_hold_the_same_as_records() -> None:
     )
     assert (len(columns), next_offset, epoch) == (2, 13, 1)
     nothing = decode_columns(LOGS, batch, 13, log_append_time=False, check_crcs=True)
-    assert nothing == (None, 13, 1)
+    assert nothing == (None, 13, 1, 0)
 
 
 def test_deserializers_make_what_the_application_wants() -> None:

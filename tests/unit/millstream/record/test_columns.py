@@ -203,3 +203,21 @@ def test_nothing_is_lost_of_what_other_writers_encode_otherwise(
     payload = written_otherwise(message, random)
     assert record_pb2.Records.FromString(payload) == message
     check_round_trip(rows, payload)
+
+
+def _decoded(payload: bytes, count: int, start: int = 0) -> object:
+    try:
+        return decode_records(payload, count, start=start)
+    except CorruptRecordsError:
+        return "corrupt"
+
+
+@given(columns(), st.integers(0, 400), st.integers(0, 3), st.binary(max_size=3))
+def test_locating_the_values_gives_the_same_result_as_parsing_them(
+    given_columns: dict[str, Any], at: int, removed: int, inserted: bytes
+) -> None:
+    intact, count = encode_records(**given_columns), len(given_columns["values"])
+    at %= len(intact) + 1
+    for payload in (intact, intact + intact, intact[:at] + inserted + intact[at + removed :]):
+        # The ignored bytes make the payload large enough for its values to be located.
+        assert _decoded(bytes(40_000) + payload, count, 40_000) == _decoded(payload, count)
