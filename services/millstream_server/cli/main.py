@@ -1,6 +1,5 @@
 """Parses the arguments and runs a command. An error becomes one line on stderr and an exit code."""
 
-import os
 import sys
 from collections.abc import Sequence
 from typing import Annotated, Any
@@ -16,6 +15,7 @@ from millstream_server.cli.invocation.failures import (
     CommandError,
     Finished,
 )
+from millstream_server.cli.invocation.output import Output
 
 PROGRAM = "millstream"
 
@@ -64,8 +64,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The reader closed the pipe. Keep the interpreter's final flush from failing as well.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        # The command has succeeded, and only the last flush failed. If a closed pipe interrupts a
+        # command, Typer exits with 1, so that an incomplete check or change is not a success.
+        Output().discard()
         return EXIT_OK
     except Exception as error:  # noqa: BLE001 - typer's parser errors have no public base class
         return _report_usage(error, given)

@@ -24,13 +24,17 @@ from millstream_server.cli.records.positions import (
 )
 from millstream_server.cli.records.record_columns import RecordColumns, columns_of
 from millstream_server.cli.records.record_format import RecordFormat, unescape
-from millstream_server.cli.records.record_output import RecordWriter
+from millstream_server.cli.records.record_output import RecordWriter, enlarge_pipe
 from millstream_server.runtime.text.time_formats import format_timestamp, parse_age_or_timestamp_ms
 from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
 _RECORDS_PER_COMMITTING_POLL = 500
+# Each poll switches threads twice, so other polls are large. The SDK also limits their bytes.
+_RECORDS_PER_POLL = 10_000
+# With the SDK's default of 16 MiB, batches leave the CPU's cache before they are printed.
+_FETCH_BYTES = 4 * 1024 * 1024
 # How often positions are compared with the end offsets while records keep arriving.
 _POSITION_CHECK_S = 2.0
 _TIMESTAMP_MS_MAX = 1 << 63
@@ -273,8 +277,16 @@ def _read_assigned(
             }
             wanted, exit_at_end = _before(ends), True
     progress = EndOfLog(ends if exit_at_end else None, starts)
-    config = {"auto.offset.reset": "none"}
+    config = {
+        "auto.offset.reset": "none",
+        "max.poll.records": _RECORDS_PER_POLL,
+        "fetch.max.bytes": _FETCH_BYTES,
+    }
     commits = bool(invocation.consumer_config(config).group_id)  # set by -X or --config
+    backlog = sum(ends[partition_id] - first for partition_id, first in starts.items())
+    # Records in the pipe count as printed, so a consumer that commits keeps the pipe small.
+    if not commits and backlog > _RECORDS_PER_POLL:
+        enlarge_pipe(invocation.output.stdout)
     with invocation.consumer(config) as consumer:
         consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
         for partition_id, position in starts.items():

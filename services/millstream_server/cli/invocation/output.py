@@ -4,6 +4,7 @@ Data goes to stdout and everything else to stderr, so that a pipe gets only data
 """
 
 import json
+import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -58,6 +59,11 @@ class Output:
     def bytes(self) -> BinaryIO:
         """The binary stream of stdout."""
         return self.stdout.buffer
+
+    def discard(self) -> None:
+        """Drop the bytes that could not be written, so that the flush at exit does not fail too."""
+        with open(os.devnull, "wb") as null:
+            os.dup2(null.fileno(), self.stdout.fileno())
 
     def show(self, document: Any, *tables: Table) -> None:
         """Write a result, either as the tables or as the document, depending on the format. With

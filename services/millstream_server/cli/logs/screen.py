@@ -100,11 +100,6 @@ class Screen:
             if poll.poll(0):
                 raise BrokenPipeError
 
-    def discard_output(self) -> None:
-        """Drop the bytes that could not be written, so that the flush at exit does not fail too."""
-        with open(os.devnull, "wb") as null:
-            os.dup2(null.fileno(), self._output.stdout.fileno())
-
     def _print(self, text: str, style: str) -> None:
         self.erase_progress()
         stderr = self._output.stderr

@@ -118,10 +118,10 @@ def open_session(
             text = syntax_error(error.message, query, error.position, screen.error_width)
             raise UsageError(text) from None
         except BrokenPipeError:
-            screen.discard_output()
+            invocation.output.discard()
             raise Finished(EXIT_ERROR if session.progress.failures else EXIT_OK) from None
         except OSError:
-            screen.discard_output()
+            invocation.output.discard()
             raise
         finally:
             screen.erase_progress()

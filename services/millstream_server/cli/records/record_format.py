@@ -133,7 +133,7 @@ def _combine(parts: Iterable[Part], count: int, null: bytes = b"") -> bytes:
 
 def _fill(template: bytes, columns: Sequence[Sequence[Any]], end: bytes) -> bytes:
     rows = columns[0] if template == b"%b" else map(template.__mod__, zip(*columns, strict=True))
-    return end.join(rows) + end
+    return end.join([*rows, b""])
 
 
 def _each_distinct(render: Callable[[Any], bytes], items: Sequence[Any]) -> list[bytes]:

@@ -2,11 +2,29 @@
 
 import codecs
 import errno
+import sys
 from collections.abc import Iterable
+from contextlib import suppress
+from typing import TextIO
 
+from millstream_server.cli.invocation.failures import EXIT_OK, Finished
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.records.record_columns import RecordColumns
 from millstream_server.cli.records.record_format import JsonFormat, RecordFormat
+
+# The usual size of a large batch. A pipe starts with 64 KiB, and a larger one is not faster.
+_PIPE_BYTES = 256 * 1024
+
+
+def enlarge_pipe(stream: TextIO) -> None:
+    """Let a pipe hold a whole batch, so that its writer and reader seldom wait for each other.
+    Nothing changes if the stream is not a pipe, or if the system's limits forbid it."""
+    if sys.platform == "linux":
+        import fcntl
+
+        with suppress(OSError):
+            if fcntl.fcntl(stream, fcntl.F_GETPIPE_SZ) < _PIPE_BYTES:
+                fcntl.fcntl(stream, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
 
 
 class RecordWriter:
@@ -21,13 +39,18 @@ class RecordWriter:
         )
 
     def write(self, batches: Iterable[RecordColumns]) -> None:
-        """Write the records and flush, so that a pipe gets them immediately."""
-        data = b"".join([self.format.render(batch) for batch in batches])
-        if self._recodes:
-            self._output.stdout.write(data.decode())
-        else:
-            self._write_bytes(memoryview(data))
-        self._output.stdout.flush()
+        """Write the records and flush, so that a pipe gets them immediately. Raises Finished if the
+        reader has closed the pipe, as ``head`` does."""
+        try:
+            for data in map(self.format.render, batches):
+                if self._recodes:
+                    self._output.stdout.write(data.decode())
+                else:
+                    self._write_bytes(memoryview(data))
+            self._output.stdout.flush()
+        except BrokenPipeError:
+            self._output.discard()
+            raise Finished(EXIT_OK) from None
 
     def _write_bytes(self, data: memoryview) -> None:
         # With PYTHONUNBUFFERED, the stream may write only a part, for example at Ctrl-Z.

@@ -1,10 +1,16 @@
 """``consume`` reads whole batches, but prints and commits single records."""
 
+import fcntl
+import os
+import subprocess
+import sys
+
 import pytest
 
 from millstream import Consumer, Producer, TopicPartition
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
+from millstream_server.cli.records.record_output import enlarge_pipe
 
 # "mixed" has batches of one record, then a batch of 1,200, and then batches of one record again.
 SINGLE = 20
@@ -72,3 +78,33 @@ def test_the_sdk_combines_small_batches_and_skips_unwanted_columns(servers):
         assert consumer.getone().offset == 10
         consumer.seek_to_end()
         assert consumer.consume_batches(0.01) == []
+
+
+def test_the_sdk_limits_the_uncompressed_size_of_the_batches_in_one_call(servers):
+    with Producer(bootstrap_servers=servers, compression_type="gzip") as producer:
+        for _ in range(6):
+            producer.send_and_wait("packed", b"v", key=bytes(400_000))
+    with Consumer("packed", bootstrap_servers=servers, auto_offset_reset="earliest") as consumer:
+        assert sum(map(len, consumer.consume_batches(10))) in (1, 2, 3)
+
+
+def test_a_closed_pipe_stops_consume_quietly_and_commits_nothing(servers):
+    reading, writing = os.pipe()
+    os.close(reading)
+    command = [sys.executable, "-m", "millstream_server.cli", "consume", "mixed", "-g", "closed"]
+    ran = subprocess.run(
+        [*command, "-b", servers], stdout=writing, stderr=subprocess.PIPE, check=False, timeout=60
+    )
+    os.close(writing)
+    assert (ran.stderr, ran.returncode) == (b"", 0)
+    with Consumer(bootstrap_servers=servers, group_id="closed") as consumer:
+        assert not consumer.committed(TopicPartition("mixed", 0))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can resize a pipe")
+def test_a_pipe_is_enlarged_and_a_file_is_left_alone(tmp_path):
+    reading, writing = os.pipe()
+    with open(reading), open(writing, "w") as pipe, (tmp_path / "file").open("w") as file:
+        enlarge_pipe(file)
+        enlarge_pipe(pipe)
+        assert fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ) >= 256 * 1024
