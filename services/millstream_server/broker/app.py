@@ -129,7 +129,7 @@ class BrokerApp:
             self.directory,
             self._thread("log-writer"),
             self._soon.add,
-            observe_flush=self._metrics.flushes.observe,
+            observe_flush=self.counters.flushes.observe,
         )
 
     def _thread(self, name: str) -> Executor:

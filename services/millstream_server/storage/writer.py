@@ -62,12 +62,18 @@ class _LogRound(Struct):
     log: Log
     appends: list[StagedAppend]
     callbacks: list[AppendDone]
+    size_bytes: int
     # How many leading appends a truncation has invalidated, and how many after them were written.
     stale: int = 0
     written: int = 0
     synced_end_offset: int = 0
     # The error that stopped the remaining appends. After a failed sync, it applies to all of them.
     error: StorageError | None = None
+
+    def extend(self, later: _LogRound) -> None:
+        self.appends += later.appends
+        self.callbacks += later.callbacks
+        self.size_bytes += later.size_bytes
 
 
 # The maximum number of logs that one background job flushes. Appends wait for that job, so it must
@@ -100,8 +106,8 @@ class DirectoryWriter:
         # The steps of the next job, and the round that will follow them.
         self._waiting: list[_Step] = []
         self._round: dict[Log, _LogRound] = {}
-        # Appends that need no sync. A log is never in both this and ``_round``.
-        self._unsynced: dict[Log, _LogRound] = {}
+        # The appends that wait for ``_commit``.
+        self._submitted: dict[Log, _LogRound] = {}
         self._running = False
         self._waiting_bytes = 0
         self._idle_callbacks: list[Callable[[], None]] = []
@@ -134,36 +140,43 @@ class DirectoryWriter:
         ``done(synced_end_offset, error)`` is called once the append is written and, in fsync mode,
         synced. It is never called from within this method.
         """
-        if staged.key is not log.key:
-            raise ValueError("the append was staged by another log")
         self._waiting_bytes += staged.size_bytes
-        part = self._round.get(log) or self._unsynced.get(log)
-        if part is None:
-            part = self._unsynced[log] = _LogRound(log, [staged], [done])
-        else:
+        if log in self._submitted:
+            part = self._submitted[log]
             part.appends.append(staged)
             part.callbacks.append(done)
-        if log not in self._round and log.must_sync(staged.end_offset):
-            self._round[log] = self._unsynced.pop(log)
-        self._soon(self._commit)
+            part.size_bytes += staged.size_bytes
+        else:
+            self._submitted[log] = _LogRound(log, [staged], [done], staged.size_bytes)
+            self._soon(self._commit)
 
     def _commit(self) -> None:
         """Write the appends that need no sync, and pass the others to the thread."""
-        if self._round:
-            self._start()
-        for log in tuple(self._unsynced):
-            part = self._unsynced.get(log)
+        for log in tuple(self._submitted):
+            part = self._submitted.get(log)
+            if part is None:  # a callback has started a job for the log
+                continue
+            if log.must_sync(log.end_offset):
+                self._leave_to_thread(log)
             # If the thread still has earlier appends of the log, ``_finish`` calls this again.
-            if part is not None and log.in_flight <= len(part.appends):
-                del self._unsynced[log]
+            elif log.in_flight <= len(part.appends):
+                del self._submitted[log]
                 try:
                     self._write(part)
                 except Exception as error:  # noqa: BLE001 - after a bug, nothing may succeed
                     part.error = self._directory.health.fail("writing", error)
                 self._settle(part)
                 _complete(part)
-        if self._idle_callbacks:
+        if self._round:
+            self._start()
+        elif self._idle_callbacks:
             self._tell_if_idle()
+
+    def _leave_to_thread(self, log: Log) -> None:
+        part = self._submitted.pop(log)
+        earlier = self._round.setdefault(log, part)
+        if earlier is not part:
+            earlier.extend(part)
 
     def run(
         self,
@@ -177,8 +190,8 @@ class DirectoryWriter:
         self._add_job(_Work(log, job, done))  # type: ignore[arg-type]
 
     def _add_job(self, job: _Work | _Begin) -> None:
-        if job.log in self._unsynced:
-            self._round[job.log] = self._unsynced.pop(job.log)
+        if job.log in self._submitted:
+            self._leave_to_thread(job.log)
         self._close_round()
         self._waiting.append(job)
         self._jobs[job.log] = self._jobs.get(job.log, 0) + 1
@@ -277,7 +290,7 @@ class DirectoryWriter:
         self._tell_if_idle()
 
     def _tell_if_idle(self) -> None:
-        if not (self._running or self._waiting or self._round or self._unsynced):
+        if not (self._running or self._waiting or self._round or self._submitted):
             callbacks, self._idle_callbacks = self._idle_callbacks, []
             for callback in callbacks:
                 callback()
@@ -329,7 +342,8 @@ class DirectoryWriter:
                 parts, together = list(step.values()), max(1, self._config.open_files_max // 2)
                 for first in range(0, len(parts), together):
                     self._execute_round(parts[first : first + together], failed)
-        self._begin_epochs(beginning)
+        if beginning:
+            self._begin_epochs(beginning)
         self._directory.health.begin_operation()
         try:
             self._directory.save_checkpoints()
@@ -423,7 +437,7 @@ class DirectoryWriter:
                 self._job_done(step.log)
         self._report_flushes()
         self._start()
-        if self._unsynced:
+        if self._submitted:
             self._soon(self._commit)
         for step in steps:
             if isinstance(step, dict):
@@ -435,6 +449,7 @@ class DirectoryWriter:
             self._tell_if_idle()
 
     def _job_done(self, log: Log) -> None:
+        log.trim_producers()
         left = self._jobs[log] - 1
         if left:
             self._jobs[log] = left
@@ -444,15 +459,14 @@ class DirectoryWriter:
     def _settle(self, part: _LogRound) -> None:
         """Update the log. After an error, the appends that were staged later fail too."""
         log = part.log
-        log.settle(part.written, part.error)
+        log.in_flight -= part.written
         part.synced_end_offset = log.synced_end_offset
         if part.error is not None:
-            for step in (*self._waiting, self._round, self._unsynced):
+            log.undo_staged()
+            for step in (*self._waiting, self._round, self._submitted):
                 if isinstance(step, dict) and (later := step.pop(log, None)) is not None:
-                    part.appends += later.appends
-                    part.callbacks += later.callbacks
-        for append in part.appends:
-            self._waiting_bytes -= append.size_bytes
+                    part.extend(later)
+        self._waiting_bytes -= part.size_bytes
 
     def _report_flushes(self) -> None:
         seconds, self._flush_seconds = self._flush_seconds, []
@@ -463,13 +477,13 @@ class DirectoryWriter:
 
 def _complete(part: _LogRound) -> None:
     """Call the callbacks of a round's appends, in order."""
+    if part.written == len(part.callbacks):
+        for done in part.callbacks:
+            done(part.synced_end_offset, None)
+        return
+    error = part.error or StorageError("the log was truncated before the append was written")
     for number, done in enumerate(part.callbacks, -part.stale):
-        error = None
-        if not 0 <= number < part.written:
-            error = part.error or StorageError(
-                "the log was truncated before the append was written"
-            )
-        done(part.synced_end_offset, error)
+        done(part.synced_end_offset, None if 0 <= number < part.written else error)
 
 
 def _fail_all(steps: list[_Step], failure: StorageError) -> None:

@@ -16,6 +16,7 @@ A one-byte Protobuf tag precedes every field, so ``protoc --decode`` can read th
 
 import struct
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import NamedTuple
 
 import google_crc32c
@@ -36,16 +37,19 @@ _KNOWN_ATTRIBUTES = CODEC_MASK | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | A
 
 SEQUENCE_MODULUS = 1 << 31
 
-_HEADER = struct.Struct("<BIBQBQBIBQBIBIBIBIBqBqBQBIBI")
+# The header's values, and the tags that precede them and the payload.
+_VALUES = struct.Struct("<xIxQxQxIxQxIxIxIxIxqxqxQxIxI")
+_read_values = _VALUES.unpack_from
+_read_tags = struct.Struct("<B4xB8xB8xB4xB8xB4xB4xB4xB4xB8xB8xB8xB4xB4xB").unpack_from
 _BROKER = struct.Struct("<BIBQBQBIBQBI")
 _PRODUCER = struct.Struct("<BIBIBIBqBqBQBIBI")
 _HEADER_CRC = struct.Struct("<BI")
 _SYNCED_END = struct.Struct("<BQ")
-_TAGS = (0x0D, 0x11, 0x19, 0x25, 0x29, 0x35, 0x3D, 0x45, 0x4D, 0x51, 0x59, 0x61, 0x6D, 0x75)
+_TAGS = (0x0D, 0x11, 0x19, 0x25, 0x29, 0x35, 0x3D, 0x45, 0x4D, 0x51, 0x59, 0x61, 0x6D, 0x75, 0x7A)
 _CRC_FIELD = slice(BROKER_BYTES - 4, BROKER_BYTES)
 # Creates a named tuple without running its constructor, which is written in Python.
 _named = tuple.__new__
-assert _HEADER.size == HEADER_BYTES
+assert _VALUES.size == HEADER_BYTES
 assert _BROKER.size == BROKER_BYTES
 
 
@@ -119,25 +123,30 @@ def parse_header(data: bytes | memoryview, start: int = 0, end: int | None = Non
     end = len(data) if end is None else end
     if end - start < HEADER_BYTES + 2:
         raise CorruptBatchError(f"batch of {end - start} bytes is shorter than its header")
-    fields = _HEADER.unpack_from(data, start)
-    if fields[0::2] != _TAGS:
-        raise CorruptBatchError("batch header is not in canonical form")
-    values = fields[1::2]
-    if values[6] & ~_KNOWN_ATTRIBUTES:
-        if google_crc32c.value(bytes(data[start + BROKER_BYTES : end])) == values[5]:
-            raise NewerBatchError(
-                f"unknown attribute bits in {values[6]:#x}: upgrade to read this batch"
-            )
-        raise CorruptBatchError(f"unknown attribute bits in {values[6]:#x}")
-    if data[start + HEADER_BYTES] != FRAME_TAG:
-        raise CorruptBatchError("batch payload is not in canonical form")
+    values = _read_values(data, start)
+    if _read_tags(data, start) != _TAGS or values[6] & ~_KNOWN_ATTRIBUTES:
+        raise _header_error(data[start:end])
     try:
         length, payload = decode_varint(data, start + HEADER_BYTES + 1, end)
     except ValueError as error:
         raise CorruptBatchError(f"payload length: {error}") from None
     if payload + length != end:
         raise CorruptBatchError(f"payload of {length} bytes does not end with the batch")
-    return _named(BatchHeader, (*values, payload - start, end - start))
+    return _named(BatchHeader, values + (payload - start, end - start))  # noqa: RUF005 - faster
+
+
+def _header_error(batch: bytes | memoryview) -> CorruptBatchError:
+    """Explain why a header has wrong tags or unknown attributes."""
+    crc, attributes = _read_values(batch)[5:7]
+    if _read_tags(batch)[:-1] != _TAGS[:-1]:
+        return CorruptBatchError("batch header is not in canonical form")
+    if not attributes & ~_KNOWN_ATTRIBUTES:
+        return CorruptBatchError("batch payload is not in canonical form")
+    if google_crc32c.value(bytes(batch[BROKER_BYTES:])) == crc:
+        return NewerBatchError(
+            f"unknown attribute bits in {attributes:#x}: upgrade to read this batch"
+        )
+    return CorruptBatchError(f"unknown attribute bits in {attributes:#x}")
 
 
 def verify_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
@@ -157,8 +166,10 @@ def verify_header_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
 
 def verify_batch(batch: bytes | memoryview, header: BatchHeader) -> None:
     """Check both checksums (invariant 31, checksums). Raises CorruptBatchError on a mismatch."""
-    verify_header_crc(batch, header)
-    verify_crc(batch, header)
+    if google_crc32c.value(bytes(batch[5:BROKER_BYTES])) != header.header_crc:
+        raise CorruptBatchError("header_crc does not match")
+    if google_crc32c.value(bytes(batch[BROKER_BYTES:])) != header.crc:
+        raise CorruptBatchError("crc does not match")
 
 
 def build_batch(
@@ -232,6 +243,7 @@ def frame(batch: bytes) -> bytes:
     return b"".join((b"\x7a", encode_varint(len(batch)), batch))
 
 
+@lru_cache(maxsize=1024)
 def frame_prefix(batch_bytes: int) -> bytes:
     """The tag and length that precede a batch of this size."""
     return b"\x7a" + encode_varint(batch_bytes)

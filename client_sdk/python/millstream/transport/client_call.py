@@ -290,10 +290,7 @@ class ClientCall:
         must send no more until ``when_drained``. A request for a finished call is dropped, and
         reading from the call then raises the reason."""
         data = self._encode(request)
-        if self._half_closed:
-            return False
-        assert self._stream is not None
-        return self._stream.send_now(data)
+        return not self._half_closed and self._stream.send_now(data)  # type: ignore[union-attr]
 
     def when_drained(self, callback: Callable[[], None]) -> None:
         """See ``Stream.when_drained``."""

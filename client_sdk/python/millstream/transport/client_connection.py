@@ -85,6 +85,7 @@ class ClientConnection(Connection):
             self.limits.stream_window,
             MessageReader(self.limits.message_bytes_max),
             self.remove,
+            self.listeners,
         )
         self.outbox.control(
             header_frames(stream_id, block, self.outbox.frame_max, end_stream=False)

@@ -119,6 +119,7 @@ class Connection(asyncio.BufferedProtocol):
         # The reason why the connection was closed; empty while it is open.
         self.ended = ""
         self._reader = FrameReader(FRAME_BYTES_MAX, FIRST_FRAME_MAX)
+        self.listeners = self._reader.listeners
         self._decoder = FieldDecoder()
         self._buffer = shared_buffer(self.loop)
         self._kept = 0
@@ -151,9 +152,10 @@ class Connection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
         kept = self._reader.kept
-        self._kept = len(kept)
         if not kept:
+            self._kept = 0
             return self._buffer
+        self._kept = len(kept)
         self._buffer[: self._kept] = kept
         return self._buffer[self._kept :]
 
@@ -381,6 +383,7 @@ class Connection(asyncio.BufferedProtocol):
             self._headers_received(stream_id, self._decoder.decode(block), end_stream)
         else:
             self._block = (stream_id, end_stream, bytearray(block))
+            self._reader.listeners = {}  # ``data_received`` must see a DATA frame that interrupts
 
     def _continue_block(self, flags: int, stream_id: int, payload: bytes) -> None:
         assert self._block is not None
@@ -396,7 +399,7 @@ class Connection(asyncio.BufferedProtocol):
                 ErrorCode.ENHANCE_YOUR_CALM, f"the headers exceed {_BLOCK_BYTES_MAX} bytes"
             )
         if flags & END_HEADERS:
-            self._block = None
+            self._block, self._reader.listeners = None, self.listeners
             self._headers_received(stream_id, self._decoder.decode(bytes(block)), end_stream)
 
     # Closing

@@ -3,9 +3,13 @@
 The payload of a DATA frame is passed to the handler as it arrives, without its padding, so a frame
 may be larger than the buffer. Consecutive DATA frames with identical headers may be passed in one
 call. All other frames are small, and are passed when they are complete.
+
+While a receiver keeps up with its peer, most reads return one frame with one small message. If that
+stream has a *listener*, the message goes directly to it.
 """
 
 import struct
+from collections.abc import Callable
 from typing import Protocol
 
 from millstream.transport.frames import (
@@ -20,7 +24,22 @@ from millstream.transport.frames import (
     padding_fault,
 )
 
+#: A listener receives no larger messages.
+LISTENED_BYTES_MAX = 64 * 1024
 _head = struct.Struct(">HBBBI").unpack_from
+# A frame's header and a message's prefix: length and kind, ``listener_key``, and message size.
+_MESSAGE_HEAD = struct.Struct(">I6sI")
+_message_head = _MESSAGE_HEAD.unpack_from
+_MESSAGE_HEAD_BYTES = _MESSAGE_HEAD.size
+
+#: Functions that take a message, by ``listener_key``. They may raise ConnectionFault.
+Listeners = dict[bytes, Callable[[bytes], None]]
+
+
+def listener_key(stream_id: int) -> bytes:
+    """Encode the flags (none), the stream id and the compression flag (zero) of the frames that a
+    listener receives."""
+    return b"\0" + stream_id.to_bytes(4, "big") + b"\0"
 
 
 class FrameHandler(Protocol):
@@ -48,6 +67,7 @@ class FrameReader:
         "_data_stream",
         "_other_bytes_max",
         "kept",
+        "listeners",
     )
 
     def __init__(self, data_bytes_max: int, other_bytes_max: int) -> None:
@@ -56,6 +76,7 @@ class FrameReader:
         self._other_bytes_max = other_bytes_max
         # The start of an incomplete frame. The caller must put it before the next input.
         self.kept = b""
+        self.listeners: Listeners = {}
         # The state of a DATA frame whose payload is still arriving. Its last bytes may be padding.
         self._data_left = 0
         self._data_padding = 0
@@ -66,6 +87,16 @@ class FrameReader:
         """Read ``kept`` and the bytes that arrived after it. After ``frames_max`` frames, return
         the rest, which the caller must feed next. Raises ConnectionFault."""
         have = len(view)
+        if _MESSAGE_HEAD_BYTES <= have <= LISTENED_BYTES_MAX and not self._data_left:
+            length_and_kind, key, size = _message_head(view)
+            if (
+                key in self.listeners
+                and size == have - _MESSAGE_HEAD_BYTES
+                and length_and_kind == (have - HEAD_BYTES) << 8  # the kind DATA is zero
+            ):
+                self.kept = b""
+                self.listeners[key](view[_MESSAGE_HEAD_BYTES:].tobytes())
+                return b""
         at = 0
         if self._data_left:
             at = min(have, self._data_left)

@@ -39,6 +39,7 @@ class Http2Exchange:
             connection.limits.stream_window,
             BodyReader(connection.limits.request_bytes_max(request.path.decode("latin-1"))),
             connection.remove,
+            connection.listeners,
         )
         self._arrived = asyncio.Event()
         self.task = start_client_task(share, answer(request, self))

@@ -51,9 +51,8 @@ class Intake:
         self.sent_s = self._paused_s = self._resumed_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
 
-    @property
     def reads_little(self) -> bool:
-        """True if the next read should take at most ``SMALL_READ_BYTES``."""
+        """Return True if the next read should take at most ``SMALL_READ_BYTES``."""
         window = self._window
         pressed = self.share.budget.behind or window.held.bytes > _HELD_BYTES_MAX
         return pressed and window.bytes - window.unread < SMALL_READ_BYTES // 2

@@ -9,7 +9,6 @@ import grpc
 
 _PREFIX = struct.Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
-_read_prefix = _PREFIX.unpack_from
 _plain = struct.Struct(">xI").pack
 # A message is small if it has at most these sizes before and after decompression.
 _SMALL_PACKED_BYTES_MAX = 4 * 1024
@@ -92,12 +91,12 @@ def _lasting(view: memoryview) -> bytes:
 class MessageReader:
     """Reassembles the messages of one direction of a stream."""
 
-    __slots__ = ("_bytes_max", "_decompress", "_have", "_head", "_parts", "_want")
+    __slots__ = ("_decompress", "_have", "_head", "_parts", "_want", "bytes_max")
 
     def __init__(self, bytes_max: int, decompress: Decompress | None = None) -> None:
         """``decompress`` implements the encoding that the peer announced, or is None without
         compression."""
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
         self._decompress = decompress
         # The bytes of the current message's prefix that have arrived.
         self._head = b""
@@ -112,20 +111,14 @@ class MessageReader:
         """The number of buffered bytes of an incomplete message."""
         return self._have + len(self._head)
 
-    def whole(self, data: memoryview) -> bytes | None:
-        """Consume the input if it is exactly one uncompressed message, which is the common case,
-        and return that message. Otherwise consume nothing, and return None."""
-        size = len(data) - PREFIX_BYTES
-        if not self._head and 0 <= size <= self._bytes_max and _read_prefix(data) == (0, size):
-            return data[PREFIX_BYTES:].tobytes()
-        return None
-
     def feed(self, data: memoryview) -> list[bytes]:
         """Consume input and return the messages that it completes. Compressed messages are returned
         as ``Packed``. Raises MessageFault."""
-        if (message := self.whole(data)) is not None:
-            return [message]
         size = len(data)
+        if not self._head and size >= PREFIX_BYTES:
+            flag, length = _PREFIX.unpack_from(data)
+            if not flag and length == size - PREFIX_BYTES <= self.bytes_max:
+                return [bytes(data[PREFIX_BYTES:])]  # the common case: exactly one message
         messages: list[bytes] = []
         at = 0
         while True:
@@ -159,8 +152,8 @@ class MessageReader:
 
     def _begin(self) -> None:
         flag, self._want = _PREFIX.unpack(self._head)
-        if self._want > self._bytes_max:
-            raise too_large(self._want, self._bytes_max)
+        if self._want > self.bytes_max:
+            raise too_large(self._want, self.bytes_max)
         if flag > 1:
             raise MessageFault(
                 grpc.StatusCode.INTERNAL, f"a message has the invalid compression flag {flag}"
@@ -178,12 +171,12 @@ class MessageReader:
     def unpack(self, message: Packed) -> bytes:
         """Decompress a message. Raises MessageFault."""
         assert self._decompress is not None  # otherwise ``_begin`` would have rejected it
-        return self._decompress(message, self._bytes_max)
+        return self._decompress(message, self.bytes_max)
 
     def unpack_if_small(self, message: Packed) -> bytes | None:
         """See the function ``unpack_if_small``."""
         assert self._decompress is not None
-        return unpack_if_small(self._decompress, message, self._bytes_max)
+        return unpack_if_small(self._decompress, message, self.bytes_max)
 
 
 class BodyReader(MessageReader):
@@ -198,9 +191,9 @@ class BodyReader(MessageReader):
     def feed(self, data: memoryview) -> list[bytes]:
         """See ``MessageReader``."""
         self._have += len(data)
-        if self._have > self._bytes_max:
+        if self._have > self.bytes_max:
             self._body.clear()
-            raise too_large(self._have, self._bytes_max)
+            raise too_large(self._have, self.bytes_max)
         self._body += data
         return []
 

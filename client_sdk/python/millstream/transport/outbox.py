@@ -27,7 +27,7 @@ _SMALL_BYTES = 4 * 1024
 # The largest frame that is sent, even if the peer accepts more, because other streams wait until a
 # frame is complete.
 _FRAME_BYTES_MAX = 64 * 1024
-# The header of a frame without flags (length and kind, then stream id), and its message's prefix.
+# The header of a DATA frame without flags (length << 8, then stream id), and its message's prefix.
 _small = struct.Struct(">IxIxI").pack
 Part = bytes | memoryview
 
@@ -89,25 +89,27 @@ class Outbox:
         """The total size of the frames that are sent first and have not been taken yet."""
         return self._first_bytes
 
-    def message(self, stream: StreamOutbox, message: bytes, at_once: bool = False) -> None:
-        """Send a message. With ``at_once``, a small message is written within this call if no frame
-        has to precede it. Otherwise it shares a write with the frames that follow."""
+    def message(self, stream: StreamOutbox, message: bytes, at_once: bool = False) -> bool:
+        """Send a message, and return True if it did not have to join the stream's queue.
+
+        With ``at_once``, a small message is written within this call if no frame has to precede
+        it. Otherwise it shares a write with the frames that follow.
+        """
         size = len(message) + PREFIX_BYTES
         if (
             size <= _SMALL_BYTES
-            and not stream.parts
-            and not self.full
             and size <= stream.window
             and size <= self.window
+            and not (stream.parts or self.full)
         ):
             stream.window -= size
             self.window -= size
-            frame = _small(size << 8 | DATA, stream.stream_id, size - PREFIX_BYTES) + message
+            frame = _small(size << 8, stream.stream_id, size - PREFIX_BYTES) + message
             if at_once and not self._first:
                 self._write(frame)
             else:
                 self.control(frame)
-            return
+            return True
         if size <= _SMALL_BYTES:
             stream.parts.append(prefix(size - PREFIX_BYTES) + message)
         else:
@@ -116,6 +118,7 @@ class Outbox:
         stream.bytes += size
         if stream.bytes == size:
             self._queue(stream)
+        return False
 
     def data(self, stream: StreamOutbox, data: bytes) -> None:
         """Send bytes as they are, without the prefix of a message."""

@@ -147,9 +147,9 @@ class ServerConnection(Connection, Accepted):
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
         buffer = Connection.get_buffer(self, sizehint)
-        if not self._unlimited and self._intake.reads_little:
-            return buffer[:SMALL_READ_BYTES]
-        return buffer
+        if self._unlimited or not self._intake.reads_little():
+            return buffer
+        return buffer[:SMALL_READ_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
@@ -253,6 +253,7 @@ class ServerConnection(Connection, Accepted):
             self.limits.stream_window,
             MessageReader(self.limits.request_bytes_max(call.method), decompress),
             self.remove,
+            self.listeners,
         )
         if end_stream:
             call.stream.end_received()

@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol
 
+from millstream.transport.frame_reader import LISTENED_BYTES_MAX, Listeners, listener_key
 from millstream.transport.frames import ErrorCode, StreamFault
 from millstream.transport.messages import PREFIX_BYTES, MessageFault, MessageReader, Packed
 from millstream.transport.outbox import Outbox, StreamOutbox
@@ -38,7 +39,8 @@ class Stream:
         "_closed",
         "_ending",
         "_inbox",
-        "_listener",
+        "_key",
+        "_listeners",
         "_on_closed",
         "_on_drained",
         "_outbox",
@@ -63,6 +65,7 @@ class Stream:
         window_size: int,
         reader: MessageReader,
         on_closed: Callable[["Stream"], None],
+        listeners: Listeners,
     ) -> None:
         """``on_closed`` is called when both sides have ended the stream."""
         self.stream_id = stream_id
@@ -79,8 +82,8 @@ class Stream:
         # The futures of a task that waits to receive a message, and of a task that waits to send.
         self._reading: asyncio.Future[bool] | None = None
         self._writing: asyncio.Future[bool] | None = None
-        # The arguments of ``pass_on``, and the future of its task.
-        self._listener: tuple[Callable[[bytes], Any], Handle, asyncio.Future[bool]] | None = None
+        self._listeners = listeners
+        self._key = listener_key(stream_id)
         self._on_drained: Callable[[], None] | None = None
         # True after a message that could not be accepted.
         self._refused = False
@@ -91,17 +94,7 @@ class Stream:
 
     def data_received(self, data: memoryview, flow_bytes: int, end_stream: bool) -> None:
         """Handle a part of the stream's data. Raises ConnectionFault or StreamFault."""
-        if self._listener is not None and not (end_stream or self._refused):
-            parse, handle, reading = self._listener
-            # The future is done after any message has entered the inbox, so the order is kept.
-            if not reading.done() and (whole := self._reader.whole(data)) is not None:
-                self._window.passed(flow_bytes)
-                try:
-                    if handle(parse(whole)) and not reading.done():
-                        reading.set_result(True)
-                except Exception as error:  # noqa: BLE001 - raised in the task that reads
-                    _fail(reading, error)
-                return
+        self._listeners.pop(self._key, None)  # later messages must not overtake this data
         self._window.received(flow_bytes)
         if self.peer_ended:
             raise StreamFault(
@@ -145,6 +138,7 @@ class Stream:
     def end_received(self) -> None:
         """Record that the peer has ended its side of the stream."""
         self.peer_ended = True
+        self._listeners.pop(self._key, None)
         _wake(self._reading)
         if self._ending and not self.outbox.parts and self.outbox.last is None:
             self._finished()
@@ -171,17 +165,34 @@ class Stream:
 
         Returns True as soon as ``handle`` does, and raises the exceptions of both functions.
         Returns False if the caller must continue with ``receive``: at the end of the stream, and
-        for messages that are compressed, span several frames or share a frame.
+        for messages that are large or compressed, or that arrive together with other frames.
         """
         if self._inbox or self.peer_ended or self._closed:
             return False
         reading: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        passed = self._window.passed
+
+        def listen(message: bytes) -> None:
+            passed(len(message) + PREFIX_BYTES)
+            if reading.done():  # the task has been woken or cancelled, but has not run yet
+                self._inbox.append(message)
+                self._window.hold(len(message) + PREFIX_BYTES, 0)
+                return
+            try:
+                if handle(parse(message)) and not reading.done():
+                    reading.set_result(True)
+            except Exception as error:  # noqa: BLE001 - raised in the task that reads
+                _fail(reading, error)
+
+        reader = self._reader
+        if not (self._refused or reader.partial_bytes) and reader.bytes_max >= LISTENED_BYTES_MAX:
+            self._listeners[self._key] = listen
         self._reading = reading
-        self._listener = (parse, handle, reading)
         try:
             return await reading
         finally:
-            self._reading = self._listener = None
+            self._reading = None
+            self._listeners.pop(self._key, None)
 
     async def receive(self) -> bytes | None:
         """Return the next message, or None at the end of the stream. Raises MessageFault if the
@@ -226,8 +237,7 @@ class Stream:
         stream has been closed. The caller must then send no more until ``when_drained``."""
         if self._closed:
             return False
-        self._outbox.message(self.outbox, message, True)
-        return self.outbox.bytes <= _AHEAD_BYTES
+        return self._outbox.message(self.outbox, message, True) or self.outbox.bytes <= _AHEAD_BYTES
 
     def when_drained(self, callback: Callable[[], None]) -> None:
         """Call ``callback`` once, when more may be sent after ``send_now`` has returned False. It
@@ -272,6 +282,7 @@ class Stream:
 
     def _release(self) -> None:
         self._closed = True
+        self._listeners.pop(self._key, None)
         self._outbox.drop(self.outbox)
         self._window.close()
         _wake(self._reading)

@@ -151,7 +151,6 @@ class StreamWindow:
 
     __slots__ = (
         "_connection",
-        "_left",
         "_owed",
         "_part",
         "_partial",
@@ -163,7 +162,7 @@ class StreamWindow:
     def __init__(self, connection: ConnectionWindow, stream_id: int, size: int) -> None:
         self.stream_id = stream_id
         self._connection = connection
-        self._size = self._left = size
+        self._size = size
         self._part = size // _PART
         # Received bytes that no window update has covered yet.
         self._owed = 0
@@ -174,12 +173,13 @@ class StreamWindow:
     def received(self, size: int) -> None:
         """Account for ``size`` received bytes. Raises ConnectionFault if they exceed the window of
         the stream or the connection."""
-        self._left -= size
         self._owed += size
         connection = self._connection
         connection.left -= size
-        if self._left < 0 or connection.left < 0:
-            whose = f"of stream {self.stream_id}" if self._left < 0 else "of the connection"
+        if self._owed > self._size or connection.left < 0:
+            whose = (
+                f"of stream {self.stream_id}" if self._owed > self._size else "of the connection"
+            )
             raise ConnectionFault(
                 ErrorCode.FLOW_CONTROL_ERROR, f"the peer exceeded the flow-control window {whose}"
             )
@@ -188,13 +188,11 @@ class StreamWindow:
         """Account for ``size`` received bytes that the application consumes at once. Raises the
         same error as ``received``."""
         connection = self._connection
-        if self._owed + size >= self._part or connection.left - size <= connection.low:
-            self.received(size)
+        self._owed += size
+        connection.left -= size
+        if self._owed >= self._part or connection.left <= connection.low:
+            self.received(0)
             self.hold(0, 0)
-        else:  # no window is exceeded, and no update is due
-            self._left -= size
-            self._owed += size
-            connection.left -= size
 
     def hold(self, complete: int, partial: int) -> None:
         """Record that the stream holds ``complete`` more bytes of complete messages, and
@@ -238,7 +236,6 @@ class StreamWindow:
         if not self._connection.may_grow(self):
             self._connection.wait(self)
             return
-        self._left += self._owed
         owed, self._owed = self._owed, 0
         self._connection.update(self.stream_id, owed)
 

@@ -8,7 +8,8 @@ from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_hea
 from millstream_server.broker.replicas.push_queue import PushedPartition
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, recent_run
+from millstream_server.broker.replicas.runs import has_append_time
+from millstream_server.storage.model.run import Run
 
 
 class CursorOwner(Protocol):
@@ -78,7 +79,7 @@ class Cursor(PushedPartition):
         end_offset = self._reader.end_offset(replica)
         if end_offset > self.stop_offset or replica.settings.was_retyped:
             return None
-        run = recent_run(replica.log, self.offset, bytes_max, end_offset)
+        run = replica.log.read_recent(self.offset, bytes_max, end_offset)
         return (
             run if run is not None and run.next_offset == end_offset and not run.has_kafka else None
         )
@@ -112,7 +113,7 @@ class Cursor(PushedPartition):
         counters.bytes_out += size
         self.offset = run.next_offset
         return encode_entry(
-            self._header(run.has_append_time(self.replica.settings), size), run.data
+            self._header(has_append_time(run, self.replica.settings), size), run.data
         )
 
     def progress(self) -> tuple[bytes, ...]:

@@ -151,7 +151,8 @@ class FetchStream:
         moved, self._moved = self._moved, {}
         pushes, settings = self._pushes, self._settings
         for cursor in moved:
-            pushes.offer(cursor, wake=False)
+            if not (cursor.queued or cursor.closed) and cursor.has_records:
+                pushes.add(cursor)
         if settings is None or settings.min_bytes <= 1 or not self._hold_back(settings):
             for cursor, run in pushes.take():
                 entries.append(cursor.advance(run))

@@ -14,6 +14,7 @@ from millstream_server.broker.fetch.position import check_position
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.runs import has_append_time
 
 # A reader yields records, or a gap if the request asks for gaps.
 Read = list[pb.SubscribedRecord] | pb.SubscribedGap
@@ -145,7 +146,7 @@ class LocalReading:
         run = self._reader.read(
             replica, window.start_offset, bytes_max, window.stop_offset, verified=True
         )
-        log_append_time = run.has_append_time(replica.settings)
+        log_append_time = has_append_time(run, replica.settings)
         decoded = decode_run(run.data, window, text=self._text, log_append_time=log_append_time)
         return len(run.data), decoded
 

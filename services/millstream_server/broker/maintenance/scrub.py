@@ -13,8 +13,9 @@ from millstream_server.broker.replicas.byte_rate import ByteRate
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, measure
+from millstream_server.broker.replicas.runs import measure
 from millstream_server.storage.model.errors import LogGoneError, OffsetOutOfRangeError, StorageError
+from millstream_server.storage.model.run import Run
 
 _log = structlog.get_logger()
 # The size of one read. It is small because other readers queue behind it.

@@ -48,6 +48,7 @@ class Upkeep:
     async def turn(self) -> None:
         """Run the tasks that are due."""
         context = self._context
+        context.counters.sort_observations()
         offline = context.directory.offline_reason
         if offline is not None:
             context.disk.go_offline(offline)

@@ -129,7 +129,8 @@ class Appender:
             permanent = shards[number].producer_id
         known = replica.log.producers.get(permanent) if permanent is not None else None
         newest = known.epoch if known is not None else -1
-        for _, header in append.batches:
+        for batch in append.batches:
+            header = batch.header
             if permanent is None or header.producer_id != permanent:
                 raise ServiceError(
                     Reason.INTERNAL_TOPIC,

@@ -144,7 +144,7 @@ def passes_quickly(
 ) -> bool:
     """Return True if a quick check shows that the wrapped batches can be stored unchanged.
     Otherwise the caller must run ``checked`` on a thread."""
-    data, header = batches[0]
+    data, header = batches[0].data, batches[0].header
     own_codec = header.attributes & CODEC_MASK
     if (
         len(batches) > 1
@@ -226,7 +226,7 @@ def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> in
 
 
 def _rewritten(batch: IncomingBatch, records: bytes, codec: int, max_ms: int) -> IncomingBatch:
-    data, header = batch
+    data, header = batch.data, batch.header
     if codec != header.codec:
         body = kafka_batches.compress_records(codec, records)
     elif max_ms != header.max_timestamp_ms:

@@ -92,7 +92,8 @@ class ProduceStream:
     def _take(self, sized_request: tuple[int, Any]) -> bool:
         """Process a ``RawProduceRequest``. Returns True if the next one must wait."""
         size, request = sized_request
-        acks, entries, now_s = request.acks, request.partitions, self._time()
+        # Repeated fields are copied to lists, which are cheaper to iterate.
+        acks, entries, now_s = request.acks, request.partitions[:], self._time()
         pending = _Pending(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
         if not pending.left:
             return False
@@ -112,7 +113,7 @@ class ProduceStream:
             topic_id, partition = key = entry.topic_id, entry.partition
             epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
             append = Append(
-                topic_id, partition, entry.batches, acks, request.timeout_ms, now_s, done, epoch,
+                topic_id, partition, entry.batches[:], acks, request.timeout_ms, now_s, done, epoch,
                 self._from_node,
             )  # fmt: skip
             if (failure := rejection or _fault_of(entry, twice=key in seen)) is None:
@@ -133,7 +134,6 @@ class ProduceStream:
             raise ServiceError(Reason.UNSUPPORTED, sentence)
         if acks not in _ACKS:
             raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {acks}")
-        self._appender.check_open()
         self._budget.take(size, self._config.throttle_retry_ms)
 
     def _complete(self, pending: _Pending, append: Append, error: ServiceError | None) -> None:

@@ -13,7 +13,7 @@ def with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBat
 
 
 def _recoded(batch: IncomingBatch, codec: int) -> IncomingBatch:
-    data, header = batch
+    data, header = batch.data, batch.header
     payload = decompress(header.codec, data[header.payload_start :])
     recoded = build_batch(
         compress(codec, payload),

@@ -81,7 +81,8 @@ def check_headers(
     from_kafka: bool = False,
 ) -> None:
     """Check the headers. Raises ServiceError with the reason."""
-    for _, header in batches:
+    for batch in batches:
+        header = batch.header
         if header.attributes:
             _check_attributes(header, control_allowed)
         if bool(header.attributes & ATTRIBUTE_KAFKA) != from_kafka:
@@ -150,7 +151,8 @@ def _check_producer(header: BatchHeader, acks_all: bool) -> None:
 def any_slow_to_check(batches: Sequence[IncomingBatch]) -> bool:
     """Return True if a payload is compressed or has very many records, so that checking it could
     block the event loop for too long."""
-    for _, header in batches:
+    for batch in batches:
+        header = batch.header
         if header.attributes & CODEC_MASK or header.record_count > _RECORDS_CHECKED_AT_ONCE:
             return True
     return False
@@ -161,7 +163,8 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
 
     Safe to run on any thread.
     """
-    for data, header in batches:
+    for batch in batches:
+        data, header = batch.data, batch.header
         try:
             verify_crc(data, header)
             payload = decompress(header.attributes & CODEC_MASK, data[header.payload_start :])

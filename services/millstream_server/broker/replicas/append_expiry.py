@@ -46,7 +46,7 @@ class AppendExpiry:
         # it has not changed.
         self._expecting: dict[Appending, tuple[int, int]] = {}
         # Replicas that stalled without a controller session, and their high watermark then.
-        self._stalled: dict[Appending, int] = {}
+        self.stalled: dict[Appending, int] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     def expect(self, replica: Appending) -> None:
@@ -59,14 +59,14 @@ class AppendExpiry:
 
     def check(self, replica: Appending) -> None:
         """Raise ServiceError if the replica is stalled, because a new append could only wait."""
-        if replica not in self._stalled:
+        if replica not in self.stalled:
             return
         if self._is_stalled(replica):
             raise ServiceError(Reason.NOT_LEADER, _WHY)
-        del self._stalled[replica]
+        del self.stalled[replica]
 
     def _is_stalled(self, replica: Appending) -> bool:
-        still = replica.state.high_watermark == self._stalled[replica]
+        still = replica.state.high_watermark == self.stalled[replica]
         return still and not self._cluster.in_session()
 
     def _arm(self) -> None:
@@ -82,14 +82,14 @@ class AppendExpiry:
             if state.high_watermark != mark or in_session:
                 self._expecting[replica] = (state.high_watermark, now_ms)
             elif now_ms - since_ms >= self._stall_ms:
-                self._stalled[replica] = mark
+                self.stalled[replica] = mark
                 replica.deliver(
                     state.fail_waiting(ServiceError(Reason.NOT_LEADER, _WHY, indeterminate=True))
                 )
             if not state.waiting:
                 self._expecting.pop(replica, None)
-        self._stalled = {
-            replica: mark for replica, mark in self._stalled.items() if self._is_stalled(replica)
+        self.stalled = {
+            replica: mark for replica, mark in self.stalled.items() if self._is_stalled(replica)
         }
         if self._expecting:
             self._arm()

@@ -73,20 +73,17 @@ class WaitingAppends:
     """The pending appends of one partition, in offset order. Each append leaves with exactly one
     outcome, unless it is removed with ``forget``."""
 
-    __slots__ = ("_for_all", "_for_leader")
+    __slots__ = ("for_all", "for_leader")
 
     def __init__(self) -> None:
         # Both queues are ordered by last offset. The first waits for the high watermark, and the
         # second for the leader's own log end offset.
-        self._for_all: deque[Append] = deque()
-        self._for_leader: deque[Append] = deque()
-
-    def __len__(self) -> int:
-        return len(self._for_all) + len(self._for_leader)
+        self.for_all: deque[Append] = deque()
+        self.for_leader: deque[Append] = deque()
 
     def add(self, append: Append) -> None:
         """Add a pending append."""
-        waiting = self._for_all if append.acks_all else self._for_leader
+        waiting = self.for_all if append.acks_all else self.for_leader
         if not waiting or waiting[-1].last_offset <= append.last_offset:
             waiting.append(append)
         else:  # A duplicate may wait for an offset below the newest one.
@@ -95,7 +92,7 @@ class WaitingAppends:
     def acknowledge(self, high_watermark: int, own_end: int) -> list[Outcome]:
         """Remove and acknowledge the appends that these offsets cover."""
         outcomes: list[Outcome] = []
-        for_all, for_leader = self._for_all, self._for_leader
+        for_all, for_leader = self.for_all, self.for_leader
         while for_all and for_all[0].last_offset < high_watermark:
             outcomes.append((for_all.popleft(), None))
         while for_leader and for_leader[0].last_offset < own_end:
@@ -105,7 +102,7 @@ class WaitingAppends:
     def fail(self, failure: ServiceError, *, only_for_all: bool = False) -> list[Outcome]:
         """Fail all pending appends, or only those with ``acks=all``."""
         outcomes: list[Outcome] = []
-        for waiting in (self._for_all,) if only_for_all else (self._for_all, self._for_leader):
+        for waiting in (self.for_all,) if only_for_all else (self.for_all, self.for_leader):
             outcomes += [(append, failure) for append in waiting]
             waiting.clear()
         return outcomes
@@ -113,14 +110,14 @@ class WaitingAppends:
     def truncate(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
         """Fail the appends that wait for offsets that were truncated."""
         outcomes: list[Outcome] = []
-        for waiting in (self._for_all, self._for_leader):
+        for waiting in (self.for_all, self.for_leader):
             while waiting and waiting[-1].last_offset >= end_offset:
                 outcomes.append((waiting.pop(), failure))
         return outcomes[::-1]
 
     def forget(self, append: Append) -> bool:
         """Remove one append. Return False if it already has an outcome."""
-        for waiting in (self._for_all, self._for_leader):
+        for waiting in (self.for_all, self.for_leader):
             if append in waiting:
                 waiting.remove(append)
                 return True
@@ -129,7 +126,7 @@ class WaitingAppends:
     def expire(self, now_ms: int) -> list[Outcome]:
         """Fail the appends whose deadline has passed."""
         outcomes: list[Outcome] = []
-        for waiting in (self._for_all, self._for_leader):
+        for waiting in (self.for_all, self.for_leader):
             late = [append for append in waiting if append.deadline_ms <= now_ms]
             if not late:
                 continue

@@ -22,11 +22,12 @@ from millstream.record import (
 from millstream.record.batch import Frame
 from millstream_metadata.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.runs import Run
+from millstream_server.broker.replicas.runs import has_append_time
 from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.run import Run
 
 # Up to this total size, converting uncompressed batches is faster than handing them to a thread.
 _AT_ONCE_BYTES = 4096
@@ -63,7 +64,7 @@ class Conversions:
         """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
         is expensive, only the first batches are returned. The result may be larger than the run.
         Raises StorageError and ServiceError."""
-        log, dated = replica.log, run.has_append_time(replica.settings)
+        log, dated = replica.log, has_append_time(run, replica.settings)
         pieces: list[bytes | memoryview] = []
         size = records = 0
         for frame, header in _batches(log, run):

@@ -1,30 +1,44 @@
 """The broker's counters. They are plain numbers, which ``metrics`` reads at each scrape."""
 
-from bisect import bisect_left
+from array import array
+from bisect import bisect_right
 from collections import defaultdict
+from collections.abc import Callable
+from itertools import pairwise
+from threading import Lock
 
 # Histogram buckets in seconds, from 0.5 ms to 10 s.
 BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
 class Histogram:
-    """Counts of observations by bucket; the last bucket has no upper bound."""
+    """Counts of observations by bucket; the last bucket has no upper bound.
 
-    __slots__ = ("counts", "sum_s")
+    ``observe`` only stores the value, because sorting many values into the buckets at once is much
+    cheaper. ``totals`` does that, and must be called regularly.
+    """
+
+    __slots__ = ("_counts", "_lock", "_new", "_sum_s", "observe")
 
     def __init__(self) -> None:
-        self.counts = [0] * (len(BUCKETS_S) + 1)
-        self.sum_s = 0.0
+        self._counts = [0] * (len(BUCKETS_S) + 1)
+        self._sum_s = 0.0
+        self._new = array("d")
+        self._lock = Lock()
+        #: Adds an observation, in seconds.
+        self.observe: Callable[[float], None] = self._new.append
 
-    def observe(self, seconds: float) -> None:
-        """Add an observation."""
-        self.counts[bisect_left(BUCKETS_S, seconds)] += 1
-        self.sum_s += seconds
-
-    @property
-    def count(self) -> int:
-        """Observations so far."""
-        return sum(self.counts)
+    def totals(self) -> tuple[list[int], float]:
+        """Return the count of each bucket, and the sum of all observations. Any thread."""
+        with self._lock:
+            if count := len(self._new):
+                values = sorted(self._new[:count])
+                del self._new[:count]
+                self._sum_s += sum(values)
+                ends = [0, *(bisect_right(values, bound) for bound in BUCKETS_S), count]
+                for bucket, (start, end) in enumerate(pairwise(ends)):
+                    self._counts[bucket] += end - start
+            return list(self._counts), self._sum_s
 
 
 class TopicCounters:
@@ -60,6 +74,8 @@ class BrokerCounters:
         self.topics: dict[str, TopicCounters] = {}
         self.durations = {api: Histogram() for api in APIS}
         self.stages = {stage: Histogram() for stage in STAGES}
+        # The durations of the rounds of syncs.
+        self.flushes = Histogram()
         # By (api, reason). Both come from fixed tables, so the number of entries is bounded.
         self.errors: dict[tuple[str, str], int] = defaultdict(int)
         # The number of open streams, by api.
@@ -78,6 +94,11 @@ class BrokerCounters:
         # Pushes that were rejected because they did not continue the log or were corrupt
         # (invariants 13 and 31, epoch checks and checksums).
         self.refused_pushes = 0
+
+    def sort_observations(self) -> None:
+        """Release the memory of the histograms' new observations. Call this about once a second."""
+        for histogram in (*self.durations.values(), *self.stages.values(), self.flushes):
+            histogram.totals()
 
     def topic(self, name: str) -> TopicCounters:
         """Return the counters of a topic, and create them if necessary."""

@@ -26,7 +26,8 @@ class Credit:
     def grant(self, size: int) -> None:
         """Add credit that the peer has granted."""
         self.bytes_left += size
-        self._full = max(self._full, self.bytes_left)
+        if self.bytes_left > self._full:
+            self._full = self.bytes_left
 
     def allows(self, size: int) -> bool:
         """True if a run of this size may be pushed now. A run may exceed the remaining credit if
@@ -36,7 +37,3 @@ class Credit:
             or self.bytes_left >= _ALWAYS_RETURNED_BYTES
             or self.nothing_outstanding
         )
-
-    def spend(self, size: int) -> None:
-        """Charge a pushed run to the credit."""
-        self.bytes_left -= size

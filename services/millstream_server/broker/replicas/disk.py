@@ -29,11 +29,9 @@ class DiskRoom:
     """Decides whether there is space to append. No I/O: the caller passes in the disk usage, errors
     and times."""
 
-    def __init__(self, reserve_bytes: int, retry_ms: int, look_after_bytes: int) -> None:
+    def __init__(self, reserve_bytes: int, retry_ms: int) -> None:
         self._reserve_bytes = reserve_bytes
         self._retry_ms = retry_ms
-        self._look_after_bytes = look_after_bytes
-        self._appended_bytes = 0
         # The reasons why appends are rejected. They are empty while appends are accepted.
         self._low = ""
         self._full = ""
@@ -70,7 +68,6 @@ class DiskRoom:
     def note_usage(self, total_bytes: int, free_bytes: int) -> bool:
         """Record the usage of the file system. Return True if this changes whether appends are
         rejected."""
-        self._appended_bytes = 0
         reserve = min(self._reserve_bytes, total_bytes // _RESERVE_PARTS_MAX)
         low = free_bytes < reserve
         changed = low != bool(self._low)
@@ -92,11 +89,6 @@ class DiskRoom:
         """True while client appends are rejected to protect the reserve."""
         return bool(self._low)
 
-    def note_append(self, size_bytes: int) -> bool:
-        """Count appended bytes. Return True if it is time to check the disk usage again."""
-        self._appended_bytes += size_bytes
-        return self._appended_bytes >= self._look_after_bytes
-
 
 class Disk:
     """The state of the broker's disk. All methods run on the event loop."""
@@ -107,9 +99,10 @@ class Disk:
         self._clock = clock
         self._directory = directory
         self._reads = reads
-        self._room = DiskRoom(
-            config.disk_reserve_bytes, config.disk_retry_ms, config.disk_look_after_bytes
-        )
+        self._room = DiskRoom(config.disk_reserve_bytes, config.disk_retry_ms)
+        # The bytes appended since the disk usage was read, and how many of them trigger a new read.
+        self._unseen_bytes = 0
+        self._look_after_bytes = config.disk_look_after_bytes
         # True while a thread reads the disk usage.
         self._asking = False
         # The error with which the whole log directory failed. No partition is served after that
@@ -122,7 +115,8 @@ class Disk:
         """Count an append, or raise ServiceError if the disk is known to be full."""
         if self._room.was_short:
             self._room.check(self._clock.monotonic_ms(), essential=essential)
-        if self._room.note_append(size_bytes) and not self._asking:
+        self._unseen_bytes += size_bytes
+        if self._unseen_bytes >= self._look_after_bytes and not self._asking:
             self._asking = True
             self._reads.submit(self._directory.disk_usage, self._usage_read)
 
@@ -133,6 +127,7 @@ class Disk:
 
     def note_usage(self, usage: tuple[int, int]) -> None:
         """Record the disk's total and free bytes."""
+        self._unseen_bytes = 0
         if not self._room.note_usage(*usage):
             return
         facts = {"free_bytes": usage[1], "total_bytes": usage[0]}

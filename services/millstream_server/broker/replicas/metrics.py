@@ -64,7 +64,6 @@ class BrokerMetrics(Collector):
         self._identity = identity
         self._replicas: Replicas | None = None
         self._path = ""
-        self.flushes = Histogram()
         # Total and free bytes. ``Upkeep`` refreshes them, because a scrape must not wait for a
         # disk.
         self.disk_usage: tuple[int, int] | None = None
@@ -194,7 +193,7 @@ class BrokerMetrics(Collector):
             "Duration of one write and sync of all pending appends in the log directory.",
             labels=labels,
         )
-        flushes.add_metric((self._path,), _buckets(self.flushes), self.flushes.sum_s)
+        flushes.add_metric((self._path,), *_buckets_and_sum(self._counters.flushes))
         yield flushes
         logs = tuple(replicas.context.directory.all_logs())
         gauges = [
@@ -258,13 +257,14 @@ class BrokerMetrics(Collector):
         yield seconds
 
 
-def _buckets(histogram: Histogram) -> list[tuple[str, float]]:
+def _buckets_and_sum(histogram: Histogram) -> tuple[list[tuple[str, float]], float]:
+    counts, sum_s = histogram.totals()
     total = 0
     buckets = []
-    for bound, count in zip((*map(str, BUCKETS_S), "+Inf"), histogram.counts, strict=True):
+    for bound, count in zip((*map(str, BUCKETS_S), "+Inf"), counts, strict=True):
         total += count
         buckets.append((bound, float(total)))
-    return buckets
+    return buckets, sum_s
 
 
 def _histograms(
@@ -272,5 +272,5 @@ def _histograms(
 ) -> HistogramMetricFamily:
     family = HistogramMetricFamily(name, text, labels=(label,))
     for value, histogram in histograms.items():
-        family.add_metric((value,), _buckets(histogram), histogram.sum_s)
+        family.add_metric((value,), *_buckets_and_sum(histogram))
     return family

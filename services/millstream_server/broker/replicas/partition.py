@@ -99,7 +99,7 @@ class Partition:
     @property
     def waiting(self) -> int:
         """The number of appends that wait to be acknowledged."""
-        return len(self._waiting)
+        return len(self._waiting.for_all) + len(self._waiting.for_leader)
 
     @property
     def counting_end_offset(self) -> int:
@@ -236,8 +236,10 @@ class Partition:
     def check_produce(self, leader_epoch: int | None, acks_all: bool) -> None:
         """Raise ServiceError if a produce request must be rejected before anything is appended
         (invariants 11 and 13, acknowledgements and epoch checks)."""
-        # If another node is the leader, report that instead of a stale epoch.
-        self.check_epoch(leader_epoch if self.leading else None)
+        if not self.leading:  # Report the other leader instead of a stale epoch.
+            self.check_epoch(None)
+        elif leader_epoch != self.leader_epoch:
+            self.check_epoch(leader_epoch)
         if acks_all and not self.in_sync.enough:
             raise ServiceError(
                 Reason.NOT_ENOUGH_REPLICAS,
@@ -410,8 +412,9 @@ class Partition:
 
     def _advance(self) -> list[Outcome]:
         own = self.counting_end_offset
-        self.followers.ends[self.node_id] = own
-        mark = high_watermark(self.high_watermark, self.followers.ends, self.in_sync)
+        ends = self.followers.ends
+        ends[self.node_id] = own
+        mark = high_watermark(self.high_watermark, ends, self.in_sync)
         if mark > self.end_offset:
             raise ValueError(f"high watermark {mark} passes the log end {self.end_offset}")
         self.high_watermark = mark

@@ -27,22 +27,23 @@ class PendingProgress(Generic[P]):
         self._call_later = call_later
         self._delay_s = delay_ms / 1000
         self._wake = wake
-        self._stale: dict[P, None] = {}
+        # The high watermark and log start offset that the peer had when a partition was noted.
+        self._stale: dict[P, tuple[int, int]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        # True from ``wake`` until ``take``.
-        self.due = False
+        # The partitions for the next ``take``.
+        self.due: dict[P, None] = {}
 
     def note(self, one: P) -> None:
         """Schedule a partition's offsets to be sent, unless records carry them first."""
-        self._stale[one] = None
-        if self._timer is None and not self.due:
-            self._timer = self._call_later(self._delay_s, self._elapsed)
+        if one not in self._stale:
+            self._stale[one] = (one.sent_watermark, one.sent_start)
+            if self._timer is None:
+                self._timer = self._call_later(self._delay_s, self._elapsed)
 
     def take(self) -> list[P]:
         """Remove and return the partitions whose offsets must be sent now."""
-        self.due = False
-        stale, self._stale = self._stale, {}
-        return [one for one in stale if not one.closed and one.progress_unknown]
+        due, self.due = self.due, {}
+        return [one for one in due if not one.closed and one.progress_unknown]
 
     def close(self) -> None:
         """Stop the timer."""
@@ -52,8 +53,13 @@ class PendingProgress(Generic[P]):
 
     def _elapsed(self) -> None:
         self._timer = None
-        if any(one.progress_unknown for one in self._stale):
-            self.due = True
+        stale, self._stale = self._stale, {}
+        for one, sent in stale.items():
+            if one.closed or not one.progress_unknown:
+                continue
+            if sent == (one.sent_watermark, one.sent_start):
+                self.due[one] = None
+            else:  # Records have carried newer offsets, and the next records probably will too.
+                self.note(one)
+        if self.due:
             self._wake()
-        else:
-            self._stale = {}

@@ -20,7 +20,8 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.credit import Credit
 from millstream_server.broker.replicas.reader import PoolRead, Reader
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import VERIFIED_BYTES, Run
+from millstream_server.broker.replicas.runs import VERIFIED_BYTES
+from millstream_server.storage.model.run import Run
 
 # Concurrent pool reads per queue. This limits the read-ahead for a slow peer.
 _POOL_READS_MAX = 2
@@ -135,13 +136,18 @@ class PushQueue(Generic[P]):
         if self._starved:
             self._feed()
 
-    def offer(self, one: P, *, wake: bool = True) -> None:
-        """Queue a partition if it has records to push. Pass ``wake=False`` just before ``take``."""
+    def offer(self, one: P) -> None:
+        """Queue a partition if it has records to push."""
         if not one.queued and not one.closed and one.has_records:
-            one.queued = True
-            self.ready[one] = None
-            if wake:
-                self.wake()
+            self.add(one)
+            self.wake()
+
+    def add(self, one: P, *, first: bool = False) -> None:
+        """Queue a partition that is not closed, without calling ``wake``."""
+        one.queued = True
+        self.ready[one] = None
+        if first:
+            self.ready.move_to_end(one, last=False)
 
     def remove(self, one: P) -> None:
         """Stop pushing a partition."""
@@ -168,8 +174,8 @@ class PushQueue(Generic[P]):
             if one.loaded is None:
                 run = one.read_newest(min(space, self.turn_bytes_max, self.credit.bytes_left))
                 if run is not None:  # The run fits, and leaves the partition with nothing to push.
-                    self.credit.spend(size := len(run.data))
-                    space -= size + _ENTRY_BYTES
+                    self.credit.bytes_left -= len(run.data)
+                    space -= len(run.data) + _ENTRY_BYTES
                     one.needed_bytes = 0
                     yield one, run
                     continue
@@ -179,19 +185,19 @@ class PushQueue(Generic[P]):
             size = len(run.data)
             if space < size and space < self._message_bytes:
                 one.loaded = run
-                self._queue(one, first=True)
+                self.add(one, first=True)
                 return
             if not self.credit.allows(size):
                 # Drop the run. With many partitions, keeping it would use too much memory.
                 one.needed_bytes = next(iterate_frames(run.data)).end
-                self._queue(one)
+                self.add(one)
                 continue
-            self.credit.spend(size)
+            self.credit.bytes_left -= size
             space -= size + _ENTRY_BYTES
             one.trusted = True
             yield one, run
             if one.has_records:
-                self._queue(one)
+                self.add(one)
 
     def read_size(self, one: P, space: int) -> int:
         """Return how many bytes to read from a partition now, or 0 if it has to wait."""
@@ -249,13 +255,7 @@ class PushQueue(Generic[P]):
         except Exception as error:  # noqa: BLE001 - after a bug, the peer must not wait forever
             one.lost(one.replica.read_error(error))
         else:
-            self._queue(one, first=True)
-
-    def _queue(self, one: P, *, first: bool = False) -> None:
-        one.queued = True
-        self.ready[one] = None
-        if first:
-            self.ready.move_to_end(one, last=False)
+            self.add(one, first=True)
 
     def _starve(self, one: P) -> None:
         one.queued = True

@@ -20,11 +20,17 @@ from typing import Generic, TypeVar, TypeVarTuple, cast
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, has_records, of_one_timestamp_type, read_run
+from millstream_server.broker.replicas.runs import (
+    has_append_time,
+    has_records,
+    of_one_timestamp_type,
+    read_run,
+)
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.spans import FileRange, Span
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.run import Run
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
@@ -181,14 +187,14 @@ class Reader:
         """Like ``read_kafka``, but return None if a batch would have to be converted. Any
         thread."""
         run = self.read(replica, offset, bytes_max, verified=True)
-        pieces = unwrap(run.data, run.has_append_time(replica.settings))
+        pieces = unwrap(run.data, has_append_time(run, replica.settings))
         return None if pieces is None else (pieces, run.next_offset)
 
     def read_kafka(self, replica: Replica, offset: int, bytes_max: int) -> KafkaBatches:
         """Return batches in Kafka's format. Their checksums are always verified, because librdkafka
         does not verify them by default. Any thread."""
         run = self.read(replica, offset, bytes_max, verified=True)
-        pieces = unwrap(run.data, run.has_append_time(replica.settings))
+        pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
             return pieces, run.next_offset
         # After ten responses without a record, librdkafka assumes that a record is too large. So

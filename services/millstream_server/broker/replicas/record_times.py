@@ -25,7 +25,8 @@ class InvalidTimestamp(ServiceError):
 def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_ms: int) -> None:
     """Check the timestamp of every record in batches whose payloads are valid. Decompresses them,
     so call it on a thread. Raises InvalidTimestamp."""
-    for data, header in batches:
+    for batch in batches:
+        data, header = batch.data, batch.header
         deltas_ms, _ = times_of(uncompressed(data, header), header)
         times_ms = {header.base_timestamp_ms + delta for delta in deltas_ms or (0,)} - {_NONE}
         for time_ms in (min(times_ms), max(times_ms)) if times_ms else ():
@@ -36,7 +37,8 @@ def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_m
 def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int) -> str:
     """Describe what is suspicious about the timestamps, or return an empty string. ``retention_ms``
     is negative if retention is unlimited."""
-    for _, header in batches:
+    for batch in batches:
+        header = batch.header
         first_ms, last_ms = header.base_timestamp_ms, header.max_timestamp_ms
         if first_ms == _NONE:
             continue

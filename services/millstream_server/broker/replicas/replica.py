@@ -4,7 +4,7 @@
 notifies the clients and followers that wait for records. Everything runs on the event loop.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Protocol
 
@@ -20,13 +20,14 @@ from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.errors import (
     DiskFullError,
     LogDamagedError,
     OffsetOutOfRangeError,
     StorageError,
 )
-from millstream_server.storage.model.producers import Decision, Verdict
+from millstream_server.storage.model.producers import APPEND, Decision, Verdict
 
 _log = structlog.get_logger()
 _REASON_BY_DECISION = {
@@ -125,10 +126,10 @@ class Replica:
         if self.log.failure is not None:
             raise self._offline_error(self.log.failure, append.leader_epoch)
         state.check_produce(append.leader_epoch, append.acks_all)
-        if append.acks_all:
-            context.expiry.check(self)
-        else:
+        if not append.acks_all:
             context.check_session()
+        elif context.expiry.stalled:
+            context.expiry.check(self)
         if state.waiting >= context.config.waiters_max:
             raise ServiceError(
                 Reason.THROTTLED,
@@ -143,35 +144,36 @@ class Replica:
         append.acknowledged_epoch = state.leader_epoch
         append.log_start_offset = self.log.start_offset
         append.log_append_time = self.settings.log_append_time
-        now_ms = context.clock.monotonic_ms()
-        new = self._find_duplicates(append, now_ms)
+        batches, now_ms = append.batches, context.clock.monotonic_ms()
+        new, headers, size, idempotent = len(batches), [], 0, False
+        for batch in batches:
+            headers.append(batch.header)
+            size += len(batch.data)
+            idempotent = idempotent or batch.header.producer_id != 0
+        if idempotent:
+            verdicts = self.log.check_producers(headers, now_ms)
+            if verdicts.count(APPEND) < new:
+                new = self._find_duplicates(append, verdicts)
+                batches = batches[len(batches) - new :]
+                size = sum(len(batch.data) for batch in batches)
         timeout_ms = append.timeout_ms or context.config.produce_timeout_ms
         append.deadline_ms = now_ms + min(timeout_ms, context.config.produce_timeout_ms_max)
         if new:
-            self._write(append, new)
+            self._write(append, batches, size)
         if state.await_ack(append):
             self._answer(append, None)
         else:
             context.expiry.expect(self)
 
-    def _find_duplicates(self, append: Append, now_ms: int) -> int:
+    def _find_duplicates(self, append: Append, verdicts: list[Verdict]) -> int:
         """Return how many of the last batches are new, and record the offsets of duplicates in
         ``append`` (invariant 21, duplicate detection)."""
-        batches, headers, idempotent = append.batches, [], 0
-        for _, header in batches:
-            headers.append(header)
-            idempotent |= header.producer_id
-        if not idempotent:
-            return len(batches)
-        verdicts = self.log.check_producers(headers, now_ms)
         new = 0
         for verdict in verdicts:
             if verdict.decision is Decision.APPEND:
                 new += 1
             elif new or verdict.decision in _REASON_BY_DECISION:
-                raise self._sequence_error(verdict, batches[0].header.producer_id)
-        if new == len(batches):
-            return new
+                raise self._sequence_error(verdict, append.batches[0].header.producer_id)
         first = verdicts[0]
         if first.decision is Decision.DUPLICATE_HIT:
             append.base_offset = first.base_offset
@@ -190,14 +192,10 @@ class Replica:
         )
         return ServiceError(reason, f"producer {producer_id}: {message}")
 
-    def _write(self, append: Append, new: int) -> None:
-        context, state, log = self._context, self.state, self.log
-        batches, settings = append.batches[-new:], self.settings
+    def _write(self, append: Append, batches: Sequence[IncomingBatch], size: int) -> None:
+        context, state, log, settings = self._context, self.state, self.log, self.settings
         if settings.log_append_time != settings.original_log_append_time:
             batches = [retyped(batch) for batch in batches]
-        size = 0
-        for data, _ in batches:
-            size += len(data)
         context.disk.take_room(size, essential=self.internal)
         try:
             context.writer.admit(size)
@@ -263,13 +261,6 @@ class Replica:
                 waited_s = context.loop_time() - append.appended_at_s
                 context.counters.stages["replicate"].observe(waited_s)
         append.done(append, failure)
-
-    def replicated(
-        self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
-    ) -> None:
-        """Record the progress of this follower, and notify its clients of new readable records."""
-        self.state.replicated(end_offset, written_end_offset, synced_end_offset, mark)
-        self.deliver([])
 
     def deliver(self, outcomes: list[Outcome]) -> None:
         """Complete the decided appends, then notify clients and followers of changed offsets."""

@@ -6,7 +6,6 @@ This reads only the lengths of the frames and a few fields at fixed positions (s
 
 from collections.abc import Iterator
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream.record import iterate_frames, parse_header
@@ -16,6 +15,7 @@ from millstream_metadata.topic_config import TopicSettings
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.run import Run
 
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
@@ -26,40 +26,14 @@ _RECORD_COUNT = slice(53, 57)
 _BASE_SEQUENCE = slice(90, 94)
 
 
-class Run(Struct, frozen=True, gc=False):
-    """Framed batches as they are stored in a file. ``data`` is empty if nothing was readable."""
-
-    data: bytes
-    # Offset of the first record of the first batch.
-    first_offset: int
-    # Offset after the last record of the last batch.
-    next_offset: int
-    # True if any batch wraps a Kafka batch.
-    has_kafka: bool = False
-    # The requested offset. It is correct even if the data is corrupt.
-    read_offset: int = 0
-    # For converted batches, the approximate size of the stored batches that they came from.
-    stored_bytes: int = 0
-    # True if its batches do not have the topic's original timestamp type.
-    is_retyped: bool = False
-
-    def has_append_time(self, settings: TopicSettings) -> bool:
-        """True if the timestamp of its records is the append time of their batch."""
-        return self.is_retyped != settings.original_log_append_time
-
-
-def recent_run(log: Log, offset: int, bytes_max: int, end_offset: int) -> Run | None:
-    """Return the run at ``offset`` if the log still has its batches in memory."""
-    found = log.read_recent(offset, bytes_max, end_offset)
-    if found is None:
-        return None
-    data, next_offset, has_kafka = found
-    return Run(data, offset, next_offset, has_kafka, offset)
+def has_append_time(run: Run, settings: TopicSettings) -> bool:
+    """True if the timestamp of the run's records is the append time of their batch."""
+    return run.is_retyped != settings.original_log_append_time
 
 
 def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified: bool) -> Run:
     """Return the run at ``offset``, from memory or else with ``Log.read``."""
-    return recent_run(log, offset, bytes_max, end_offset) or measure(
+    return log.read_recent(offset, bytes_max, end_offset) or measure(
         log.read(offset, bytes_max, end_offset, verified=verified), offset
     )
 

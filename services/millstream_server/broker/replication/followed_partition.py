@@ -66,6 +66,9 @@ class Phase(enum.Enum):
     TRUNCATING = "truncating"
 
 
+_BEGUN = Phase.BEGUN
+
+
 class LeaderSession(Protocol):
     """The part of the replication session that a followed partition uses."""
 
@@ -171,7 +174,7 @@ class FollowedPartition:
         """Add the next report for the leader, unless nothing has changed since the last one."""
         log = self._log
         offsets = (log.start_offset, log.written_end_offset, log.synced_end_offset)
-        if self.phase is not Phase.BEGUN or (offsets == self._reported and not self._begin_due):
+        if self.phase is not _BEGUN or (offsets == self._reported and not self._begin_due):
             return
         self._reported = offsets
         position = positions.add()
@@ -228,6 +231,7 @@ class FollowedPartition:
         self._end_epoch = end_epoch(log.epochs, log.start_offset, self._end)
         self._newest_epoch = log.epochs.latest
         self._update_replica()
+        self.replica.deliver([])
         session.report_soon(self)
 
     def _begin_now(self) -> None:
@@ -251,16 +255,15 @@ class FollowedPartition:
         immediately or when its records are written."""
         frames = push.frames  # every access to the field copies it
         size = len(frames)
-        if self.phase is not Phase.BEGUN or self._begin_due or push.round != self.round:
+        if push.round != self.round or self.phase is not _BEGUN or self._begin_due:
             lane.give_back(size)
-            return
-        if push.error:
+        elif not size and push.error:
             self._rejected(Reason.of_number(push.error), push)
         elif push.leader_epoch != self.leader_epoch:
             # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_S)
-        elif push.HasField("divergence"):
+        elif not size and push.HasField("divergence"):
             self._truncate(push.divergence)
         elif push.producers and self._lacks_producers():
             lane.give_back(size)
@@ -269,14 +272,12 @@ class FollowedPartition:
             )
         else:
             self._rejections = 0
-            self._leader_high_watermark, self._leader_start = (
-                push.high_watermark,
-                push.log_start_offset,
-            )
+            self._leader_high_watermark = push.high_watermark
+            self._leader_start = push.log_start_offset
             if size:
                 self._take_frames(push, frames, lane)
-            # Otherwise the update can wait until the records are written.
-            if not (size and self._unread) and self.phase is Phase.BEGUN:
+            # Without readers, the update can wait until the records are written.
+            if not (size and self._unread) and self.phase is _BEGUN:
                 self._update_replica()
 
     def _lacks_producers(self) -> bool:
@@ -308,11 +309,10 @@ class FollowedPartition:
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_S)
             return
-        last = runs[-1]
-        self._end = last.batches[-1].header.next_offset
-        self._end_epoch = self._newest_epoch = last.epoch
         for run in runs:
-            self._runs.append((run, lane, size if run is last else 0))
+            self._runs.append((run, lane, size if run is runs[-1] else 0))
+        self._end = run.end_offset
+        self._end_epoch = self._newest_epoch = run.epoch
         self._context.counters.replication_bytes_in += size
         self._stage()
 
@@ -355,23 +355,28 @@ class FollowedPartition:
         self, generation: int, lane: FollowerLane, size: int, _: int, error: StorageError | None
     ) -> None:
         lane.give_back(size)
-        if self._ended(generation, error) or self._session is None:
-            return
-        self._update_replica()
-        self._session.report_soon(self)
+        if error is not None or generation != self._generation:
+            self._ended(generation, error)
+        elif self._session is not None:
+            self._update_replica()
+            self._session.report_soon(self)
 
     def _update_replica(self) -> None:
-        log = self._log
-        self.replica.replicated(
+        log, state = self._log, self.replica.state
+        state.replicated(
             log.end_offset,
             log.written_end_offset,
             log.synced_end_offset,
             self._leader_high_watermark,
         )
+        if not self._unread:
+            self.replica.deliver([])
         # Delete the records that the leader has deleted, but only below the high watermark.
-        start = min(self._leader_start, self.replica.state.high_watermark)
-        if start > log.start_offset and not self._start_moving:
-            self._move_start(start)
+        if (
+            log.start_offset < min(self._leader_start, state.high_watermark)
+            and not self._start_moving
+        ):
+            self._move_start(min(self._leader_start, state.high_watermark))
         elif log.start_offset > self._reported[0] and self._session is not None:
             self._session.report_soon(self)  # local retention moved the log start offset
 

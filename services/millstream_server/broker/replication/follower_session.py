@@ -120,7 +120,7 @@ class FollowerSession:
         queue = self._pushes.lanes[lane]
         if credit_bytes := request.credit_bytes:
             queue.grant(credit_bytes)
-        for position in request.positions:
+        for position in request.positions[:]:  # a list is cheaper to iterate
             if queue is not self._tail:
                 raise ServiceError(
                     Reason.INVALID_REQUEST, "positions: not allowed on the catch-up lane"
@@ -229,11 +229,13 @@ class FollowerSession:
         cursor = self._cursors.get((position.topic_id, position.partition))
         if cursor is None:
             return  # the round has ended, and the follower has been notified
-        cursor.replica.state.check_epoch(position.leader_epoch)
-        cursor.transfer.reported(position.end_offset, position.synced_end_offset)
+        state, transfer = cursor.replica.state, cursor.transfer
+        if not state.leading or position.leader_epoch != state.leader_epoch:
+            state.check_epoch(position.leader_epoch)
+        transfer.reported(position.end_offset, position.synced_end_offset)
         self._take_report(cursor, position)
         # The transfer may be waiting to change its lane, or the follower may have its first reader.
-        if position.unread != cursor.unread or cursor.has_records:
+        if transfer.next_offset < state.written_end_offset or position.unread != cursor.unread:
             cursor.unread = position.unread
             cursor.moved()
 
@@ -242,6 +244,7 @@ class FollowerSession:
     ) -> None:
         replica, transfer = cursor.replica, cursor.transfer
         state = replica.state
+        mark = state.high_watermark
         outcomes = state.follower_reported(
             self.follower_id,
             transfer.leader_epoch,
@@ -253,7 +256,8 @@ class FollowerSession:
         )
         if position.HasField("log_start_offset"):  # version 0.1.0 does not send it
             state.followers.begins_at(self.follower_id, position.log_start_offset)
-        replica.deliver(outcomes)
+        if outcomes or state.high_watermark != mark:
+            replica.deliver(outcomes)
         if began or self.follower_id not in state.in_sync.committed:
             self._watch.candidate_reported(replica)
 

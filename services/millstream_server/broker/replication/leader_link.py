@@ -216,11 +216,11 @@ class LeaderLink:
         outlet = Outlet(call, self._context.soon, partial(self._next_request, lane))
         lane.wake = outlet.wake
         async with outlet.open():
-            await call.read_each(partial(self._take, lane))
+            await call.read_each(partial(self._context.soon.after, partial(self._take, lane)))
         raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} closed the session")
 
     def _take(self, lane: FollowerLane, response: pb.ReplicateResponse) -> None:
-        for push in response.partitions:
+        for push in response.partitions[:]:  # a list is cheaper to iterate
             followed = self._followed.get((push.topic_id, push.partition))
             if followed is None:
                 lane.give_back(len(push.frames))

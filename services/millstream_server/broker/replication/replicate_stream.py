@@ -40,7 +40,7 @@ async def serve_lane(leader: Leader, stream: Stream, caller: Caller, soon: Soon)
             stream.write_now(welcome_message(leader.node_epoch))
             session.connect(lane, outlet.wake, outlet.fail)
             session.handle(lane, first)
-            while await stream.read_each(partial(session.handle, lane)):
+            while await stream.read_each(partial(soon.after, partial(session.handle, lane))):
                 await outlet.until(lambda: not session.is_backed_up)
     except ServiceError as error:
         reason = error

@@ -9,7 +9,7 @@ from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run, from_within, read_run, recent_run
+from millstream_server.broker.replicas.runs import from_within, read_run
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import (
@@ -19,11 +19,13 @@ from millstream_server.broker.replication.transfers import (
     Transfer,
 )
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.run import Run
 
 # A throttled transfer is checked again after this time, because the limit may have been raised.
 _HELD_MS_MAX = 500
 # The most bytes of entry headers in one message, excluding the records.
 _HEADER_BYTES_MAX = 1024 * 1024
+_TAIL = Lane.TAIL
 Entries = list[tuple[bytes, ...]]
 
 
@@ -77,9 +79,9 @@ class FollowerCursor(PushedPartition):
     def read_newest(self, bytes_max: int) -> Run | None:
         """See ``PushedPartition``. A transfer on the catch-up lane must change lanes first."""
         transfer, end_offset = self.transfer, self.replica.state.written_end_offset
-        if transfer.lane is not Lane.TAIL:
+        if transfer.lane is not _TAIL:
             return None
-        run = recent_run(self.replica.log, transfer.next_offset, bytes_max, end_offset)
+        run = self.replica.log.read_recent(transfer.next_offset, bytes_max, end_offset)
         return run if run is not None and run.next_offset == end_offset else None
 
     def read(self, offset: int, bytes_max: int) -> Run:
@@ -129,8 +131,10 @@ class FollowerCursor(PushedPartition):
             except ServiceError as error:
                 self.lost(error)
                 return
-        if transfer.next_offset < state.written_end_offset:
-            pushes.lanes[transfer.lane].offer(self)
+        if transfer.next_offset < state.written_end_offset and not self.queued:
+            queue = pushes.lanes[transfer.lane]
+            queue.add(self)
+            queue.wake()
         if self.sent_start != replica.log.start_offset:
             pushes.progress.note(self)
         elif self.sent_watermark != state.high_watermark:

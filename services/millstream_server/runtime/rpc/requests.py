@@ -86,7 +86,7 @@ def unknown_field(message: Any) -> str:
 def unknown_field_at_top(message: Any) -> str:
     """As ``unknown_field``, but only for fields of the message itself."""
     fields: Any = UnknownFieldSet(message)
-    for field in fields:
+    for field in fields or ():  # even an empty iteration is slow
         if field.field_number < HINTS_FROM:
             return unknown_field_sentence(field.field_number, message.DESCRIPTOR.name)
     return ""

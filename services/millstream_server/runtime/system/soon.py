@@ -3,10 +3,14 @@ iteration share that work."""
 
 import asyncio
 from collections.abc import Callable
+from typing import TypeVar
 
-# A job may add further jobs: for example, a write is followed by its pushes. After this many passes
+T = TypeVar("T")
+R = TypeVar("R")
+
+# A job may add further jobs: for example, a write is followed by its pushes. After these passes
 # the event loop reads its sockets again.
-_PASSES_MAX = 3
+_PASSES = (1, 2, 3, 4)
 
 
 class Soon:
@@ -24,10 +28,22 @@ class Soon:
             self._scheduled = True
             self._loop.call_soon(self._run)
 
+    def after(self, handle: Callable[[T], R], message: T) -> R:
+        """Handle a message, and then run the jobs that it has added within this call. This saves a
+        turn of the event loop if later messages would not share those jobs."""
+        if self._scheduled:
+            return handle(message)
+        self._scheduled = True
+        try:
+            return handle(message)
+        finally:
+            self._run()
+
     def _run(self) -> None:
-        passes = 0
-        while self._jobs and passes < _PASSES_MAX:
-            passes += 1
+        for _ in _PASSES:
+            if not self._jobs:
+                self._scheduled = False
+                return
             jobs, self._jobs = self._jobs, {}
             for job in jobs:
                 try:
@@ -35,7 +51,4 @@ class Soon:
                 except Exception as error:  # noqa: BLE001 - the other jobs must still run
                     report = {"message": "a deferred job failed", "exception": error}
                     self._loop.call_exception_handler(report)
-        if self._jobs:
-            self._loop.call_soon(self._run)
-        else:
-            self._scheduled = False
+        self._loop.call_soon(self._run)

@@ -33,7 +33,7 @@ def has_append_time(header: BatchHeader, original_log_append_time: bool) -> bool
 
 def retyped(batch: "IncomingBatch") -> "IncomingBatch":
     """Return a validated batch from a producer with the retyped flag set."""
-    data, header = batch
+    data, header = batch.data, batch.header
     flagged = build_batch(
         data[header.payload_start :],
         record_count=header.record_count,
@@ -44,4 +44,4 @@ def retyped(batch: "IncomingBatch") -> "IncomingBatch":
         producer_epoch=header.producer_epoch,
         base_sequence=header.base_sequence | RETYPED,
     )
-    return batch._replace(data=flagged, header=parse_header(flagged))
+    return IncomingBatch(flagged, parse_header(flagged))

@@ -8,7 +8,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from millstream.record import BatchHeader
-from millstream.record.batch import broker_head, replica_head
+from millstream.record.batch import (
+    ATTRIBUTE_KAFKA,
+    BROKER_BYTES,
+    broker_head,
+    frame_prefix,
+    replica_head,
+)
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
 from millstream_server.storage.log.append_times import AppendTimes
@@ -18,7 +24,7 @@ from millstream_server.storage.log.log_reader import LogReader
 from millstream_server.storage.log.log_retention import LogRetention
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
-from millstream_server.storage.log.recent import BatchesByOffset
+from millstream_server.storage.log.recent import BatchesByOffset, join_recent
 from millstream_server.storage.log.spans import FileRange, Span, SpanFinder
 from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
@@ -29,14 +35,14 @@ from millstream_server.storage.model.errors import (
     LogBusyError,
     MalformedAppendError,
     StaleEpochError,
-    StorageError,
 )
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable, Verdict
-from millstream_server.storage.model.staging import stage_batch
+from millstream_server.storage.model.run import Run
 
 # Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
 _PRODUCERS_SENT_MAX = 2_000
+_FSYNC = FlushMode.FSYNC
 
 
 class Log(LogFiles):
@@ -111,7 +117,7 @@ class Log(LogFiles):
         ``now_ms`` is monotonic time. It is used only for producer expiry, which counts from the
         producer's last append or from the start of the leader epoch (invariant 22).
         """
-        self._trim_producers()
+        self.trim_producers()
         used_ms, expired = self._used_ms, []
         for header in headers:
             producer_id = header.producer_id
@@ -125,7 +131,7 @@ class Log(LogFiles):
 
     def knows_producer(self, producer_id: int, at_ms: int) -> bool:
         """Return True if the producer is known and has not expired at the given monotonic time."""
-        self._trim_producers()
+        self.trim_producers()
         silent_ms = at_ms - self._used_ms.get(producer_id, at_ms)
         expired = silent_ms > self.config.producer_expiry_ms
         return not expired and self.producers.get(producer_id) is not None
@@ -142,21 +148,7 @@ class Log(LogFiles):
         Raises StaleEpochError if ``leader_epoch`` is not the latest epoch, BatchTooLargeError,
         LogBusyError while a new epoch is being saved, and the log's ``failure``.
         """
-        self._check_stage(batches, leader_epoch)
-        staged, offset = [], self.end_offset
-        for batch in batches:
-            head = broker_head(
-                batch.header.crc,
-                base_offset=offset,
-                leader_epoch=leader_epoch,
-                append_timestamp_ms=append_timestamp_ms,
-                synced_end_offset=self.synced_end_offset,
-            )
-            one = stage_batch(batch, head, offset, append_timestamp_ms, self.producers)
-            self.directory.recent.keep(self._recent, one)
-            staged.append(one)
-            offset = one.next_offset
-        return self._staged(staged)
+        return self._stage(batches, leader_epoch, append_timestamp_ms)
 
     def stage_as_follower(self, batches: Sequence[IncomingBatch]) -> StagedAppend:
         """Stage replicated batches of one leader epoch, as returned by ``follower.take_frames``.
@@ -165,19 +157,68 @@ class Log(LogFiles):
         latest epoch of this log, MalformedAppendError if they do not begin at the log end offset,
         LogBusyError, and the log's ``failure``.
         """
-        self._check_stage(batches, batches[0].header.leader_epoch)
-        if batches[0].header.base_offset != self.end_offset:
+        first = batches[0].header
+        if first.base_offset != self.end_offset:
+            self._check_stage(first.leader_epoch)
             raise MalformedAppendError(
                 f"the batches do not begin at log end offset {self.end_offset}"
             )
-        staged = []
-        for batch in batches:
-            data, header = batch
-            head, time_ms = replica_head(data, self.synced_end_offset), header.append_timestamp_ms
-            staged.append(stage_batch(batch, head, header.base_offset, time_ms, self.producers))
-        return self._staged(staged)
+        return self._stage(batches, first.leader_epoch, None)
 
-    def _check_stage(self, batches: Sequence[IncomingBatch], leader_epoch: int) -> None:
+    def _stage(
+        self, batches: Sequence[IncomingBatch], leader_epoch: int, now_ms: int | None
+    ) -> StagedAppend:
+        """``now_ms`` is the append time on a leader, and None on a follower. Only the first 42
+        bytes of a batch are rewritten. The other bytes stay as the producer sent them."""
+        if self.failure or self.epoch_pending or leader_epoch != self.epochs.latest:
+            self._check_stage(leader_epoch)
+        if not batches:
+            raise ValueError("an append must have at least one batch")
+        for incoming in batches:
+            if len(incoming.data) > self.config.max_message_bytes:
+                raise BatchTooLargeError(
+                    f"a batch of {len(incoming.data)} bytes exceeds the limit of "
+                    f"{self.config.max_message_bytes} bytes"
+                )
+        base = end = self.end_offset
+        staged, size = [], 0
+        for incoming in batches:
+            data, header = incoming.data, incoming.header
+            if now_ms is None:
+                time_ms = header.append_timestamp_ms
+                head = replica_head(data, self.synced_end_offset)
+            else:
+                time_ms = now_ms
+                head = broker_head(
+                    header.crc,
+                    base_offset=end,
+                    leader_epoch=leader_epoch,
+                    append_timestamp_ms=now_ms,
+                    synced_end_offset=self.synced_end_offset,
+                )
+            producer_id, is_kafka = header.producer_id, header.attributes & ATTRIBUTE_KAFKA != 0
+            batch = StagedBatch(
+                end,
+                end + header.last_offset_delta + 1,
+                b"".join((frame_prefix(len(data)), head, memoryview(data)[BROKER_BYTES:])),
+                header.max_timestamp_ms,
+                time_ms,
+                producer_id,
+                self.producers.advance(header, end, time_ms) if producer_id else None,
+                is_kafka,
+            )
+            if now_ms is not None:
+                self.directory.recent.keep(self._recent, batch)
+            if is_kafka:
+                self.has_staged_kafka = True
+            staged.append(batch)
+            size += len(batch.frame)
+            end = batch.next_offset
+        self.end_offset = end
+        self.in_flight += 1
+        return StagedAppend(self.generation, base, end, time_ms, size, staged)
+
+    def _check_stage(self, leader_epoch: int) -> None:
         self.check()
         if self.epoch_pending:
             raise LogBusyError("a new leader epoch is about to begin")
@@ -185,28 +226,10 @@ class Log(LogFiles):
             raise StaleEpochError(
                 f"leader epoch {leader_epoch} is not the latest leader epoch, {self.epochs.latest}"
             )
-        if not batches:
-            raise ValueError("an append must have at least one batch")
-        for data, _ in batches:
-            if len(data) > self.config.max_message_bytes:
-                raise BatchTooLargeError(
-                    f"a batch of {len(data)} bytes exceeds the limit of "
-                    f"{self.config.max_message_bytes} bytes"
-                )
-        self._trim_producers()
 
-    def _staged(self, batches: list[StagedBatch]) -> StagedAppend:
-        size, has_kafka = 0, False
-        for batch in batches:
-            size += len(batch.frame)
-            has_kafka |= batch.is_kafka
-        base, end, time_ms = self.end_offset, batch.next_offset, batch.append_timestamp_ms
-        self.end_offset = end
-        self.in_flight += 1
-        return StagedAppend(self.key, self.generation, base, end, time_ms, size, batches, has_kafka)
-
-    def _trim_producers(self) -> None:
-        """Remove expired producers whose records were all deleted or compacted."""
+    def trim_producers(self) -> None:
+        """Remove expired producers whose records were all deleted or compacted. ``DirectoryWriter``
+        calls this after each job of the log."""
         start_offset, compacted_end = self.start_offset, self._cleaner.checkpoint.end_offset
         if self._trimmed_at < start_offset or self._trimmed_at < compacted_end:
             self._trimmed_at = gone_below = max(start_offset, compacted_end)
@@ -218,23 +241,19 @@ class Log(LogFiles):
         """Return True if an append that ends at this offset must be synced before it completes. Any
         thread may call this."""
         config = self.config
-        return config.flush_mode is FlushMode.FSYNC or (
+        return config.flush_mode is _FSYNC or (
             config.flush_messages is not None
             and end_offset - self.synced_end_offset >= config.flush_messages
         )
 
-    def settle(self, completed: int, error: StorageError | None) -> None:
-        """Record that appends have completed. After an error, roll back the offsets and producer
-        state of all later staged appends (invariant 33). No write may be in progress."""
-        self.in_flight -= completed
-        if error is not None:
-            self._undo_staged()
-
-    def _undo_staged(self) -> None:
+    def undo_staged(self) -> None:
+        """Roll back the offsets and producer state of all appends that are not written (invariant
+        33). No write may be in progress."""
         self.in_flight = 0
         self.end_offset, self.producers = self.written_state()
         self._trimmed_at = 0
         self._recent = {}
+        self.has_staged_kafka = False
 
     # -- reading: any thread ----------------------------------------------------------------------
     def read(
@@ -253,17 +272,13 @@ class Log(LogFiles):
         """
         return self._reader.read(offset, bytes_max, end_offset, verified=verified)
 
-    def read_recent(
-        self, offset: int, bytes_max: int, end_offset: int
-    ) -> tuple[bytes, int, bool] | None:
-        """Return frames that are kept in memory, within the same limits as ``read``. Also return
-        the offset after them, and whether any of them wraps a Kafka batch.
+    def read_recent(self, offset: int, bytes_max: int, end_offset: int) -> Run | None:
+        """Return frames that are kept in memory, within the same limits as ``read``.
 
         Returns None unless a kept batch begins at ``offset`` and fits. The checksums of these
         batches were verified when they arrived.
         """
-        recent = self._recent
-        batch = recent.get(offset)
+        batch = self._recent.get(offset)
         if (
             batch is None
             or offset < self.recovery_point
@@ -272,17 +287,14 @@ class Log(LogFiles):
             or self.failure is not None
         ):
             return None
-        frames, has_kafka = [], False
-        end_offset = min(end_offset, self.written_end_offset)
-        while batch is not None and batch.next_offset <= end_offset:
-            bytes_max -= len(batch.frame)
-            if bytes_max < 0:
-                break
-            frames.append(batch.frame)
-            has_kafka |= batch.is_kafka
-            offset = batch.next_offset
-            batch = recent.get(offset)
-        return (b"".join(frames), offset, has_kafka) if frames else None
+        if (
+            batch.next_offset == end_offset <= self.written_end_offset
+            and len(batch.frame) <= bytes_max
+        ):
+            return Run(batch.frame, offset, end_offset, batch.is_kafka, offset)
+        return join_recent(
+            self._recent, offset, bytes_max, min(end_offset, self.written_end_offset)
+        )
 
     def reads_from_memory(self, offset: int) -> bool:
         """Return True if a read at this offset is fast enough for the event loop, because its file
@@ -404,4 +416,4 @@ class Log(LogFiles):
         finally:
             # The log was truncated, even if a later step failed.
             if self.generation != generation:
-                self._undo_staged()
+                self.undo_staged()

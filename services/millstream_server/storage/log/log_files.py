@@ -109,8 +109,12 @@ class LogFiles:
         # Held while records are written or the segment list changes, because in page-cache mode the
         # event loop appends while the writer thread works.
         self.lock = Lock()
-        self._own_failure: StorageError | None = state.corruption
+        # True once a Kafka batch has been staged, unless that append has failed.
+        self.has_staged_kafka = False
+        # The error that took the log or its directory offline, or None.
+        self.failure: StorageError | None = state.corruption
         self._gone = LogGoneError(f"the log of partition {key.partition} was deleted or closed")
+        parts.health.watch(self)
 
     def written_state(self) -> tuple[int, ProducerTable]:
         """Return the written end offset and a copy of the producer state as of that offset."""
@@ -118,25 +122,19 @@ class LogFiles:
             return self.written_end_offset, self.written_producers.copy()
 
     # -- failures --------------------------------------------------------------------------------
-    @property
-    def failure(self) -> StorageError | None:
-        """The error that took the log or its directory offline, or None."""
-        return self._own_failure or self.directory.health.failure
-
     def check(self) -> None:
         """Raise the log's failure if it is offline."""
-        failure = self._own_failure or self.directory.health.failure
-        if failure is not None:
-            raise failure
+        if self.failure is not None:
+            raise self.failure
 
     def check_not_gone(self) -> None:
         """Raise LogGoneError if the log was closed or its folder is being renamed."""
-        if self.is_moving or self._own_failure is self._gone:
+        if self.is_moving or self.failure is self._gone:
             raise self._gone
 
     def fail(self, error: StorageError) -> None:
         """Take the log offline. If it is already offline, the first error is kept."""
-        self._own_failure = self._own_failure or error
+        self.failure = self.failure or error
 
     def fail_as_corrupt(self, segment: Segment, offset: int, text: str) -> LogDamagedError:
         """Take the log offline because synced data is corrupt, and return the error to raise. No
@@ -163,7 +161,7 @@ class LogFiles:
 
     def retire(self) -> None:
         """Close the files. Every later operation fails with LogGoneError."""
-        self._own_failure = self._gone
+        self.failure = self._gone
         for segment in self.segments.all:
             segment.store.retire()
 

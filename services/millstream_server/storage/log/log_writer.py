@@ -30,43 +30,51 @@ class LogWriter:
         Returns the number of appends written, and the error that stopped the others. Raises
         DirectoryOfflineError, in which case any of the appends may or may not have been written.
         """
-        files, segments = self._files, self._files.segments
-        if not self._has_kafka_format:
-            for append in appends:
-                if append.has_kafka and (rejection := self._require_kafka_format()):
-                    return 0, rejection
+        files = self._files
+        if files.has_staged_kafka and (rejection := self._require_kafka_format()):
+            return 0, rejection
+        done, together = 0, len(appends)
         with files.lock:
-            config, done = files.config, 0
             while done < len(appends):
-                files.check()
-                left = appends[done:]
-                count = segments.fitting(left, config)
-                if not count:
-                    try:
-                        segments.roll()
-                    except OSError as error:
-                        return done, files.error_for("rolling a segment", error)
-                    if config.retention_bytes is not None:
-                        files.directory.retention_due.add(files.key)
-                    continue
-                active = segments.all[-1]
+                run = appends[done : done + together]
+                if files.failure is not None:
+                    raise files.failure
                 try:
-                    bytes_left = config.segment_bytes - active.tail.position
-                    active.store.reserve(min(bytes_left, config.preallocate_bytes))
-                    self._append(left[:count])
+                    count = files.segments.all[-1].append(run, files.config)
                 except OSError as error:
-                    # Some of the appends may still fit on the disk, so retry them one at a time.
                     self._truncate_torn_tail(error)
-                    written, failure = self._append_one_by_one(left[:count])
-                    if failure is not None:
-                        return done + written, files.error_for("appending", failure)
+                    if together == 1:
+                        return done, files.error_for("appending", error)
+                    together = 1  # Some of the appends may still fit on the disk.
+                    continue
+                if not count and (rejection := self._roll()):
+                    return done, rejection
+                for append in run[:count]:
+                    for batch in append.batches:
+                        if batch.producer is not None:
+                            files.written_producers.put(batch.producer_id, batch.producer)
+                    self.unflushed_bytes += append.size_bytes
+                    files.written_end_offset = append.end_offset
                 done += count
-                files.directory.health.check()
-            return done, None
+        if files.failure is not None:
+            files.directory.health.check()
+        return done, None
+
+    def _roll(self) -> StorageError | None:
+        files = self._files
+        try:
+            files.segments.roll()
+        except OSError as error:
+            return files.error_for("rolling a segment", error)
+        if files.config.retention_bytes is not None:
+            files.directory.retention_due.add(files.key)
+        return None
 
     def _require_kafka_format(self) -> StorageError | None:
         """Raise the directory's format version before the first Kafka batch is written. An older
         version would report that batch as corrupt, or truncate it. Raises DirectoryOfflineError."""
+        if self._has_kafka_format:
+            return None
         self._files.check()
         try:
             self._files.directory.require_format(KAFKA_FORMAT)
@@ -74,25 +82,6 @@ class LogWriter:
             return rejection
         self._has_kafka_format = True
         return None
-
-    def _append(self, appends: Sequence[StagedAppend]) -> None:
-        files = self._files
-        files.segments.all[-1].append(appends, files.config.index_interval_bytes)
-        for append in appends:
-            self.unflushed_bytes += append.size_bytes
-            for batch in append.batches:
-                if batch.producer is not None:
-                    files.written_producers.put(batch.producer_id, batch.producer)
-        files.written_end_offset = appends[-1].end_offset
-
-    def _append_one_by_one(self, appends: Sequence[StagedAppend]) -> tuple[int, OSError | None]:
-        for written, append in enumerate(appends):
-            try:
-                self._append([append])
-            except OSError as error:
-                self._truncate_torn_tail(error)
-                return written, error
-        return len(appends), None
 
     def _truncate_torn_tail(self, error: OSError) -> None:
         """Remove the bytes that a failed write left, because a partial batch must never be readable

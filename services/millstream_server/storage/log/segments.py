@@ -10,8 +10,6 @@ from contextlib import suppress
 from threading import Lock
 
 from millstream_server.storage.compaction.compaction import Replacement
-from millstream_server.storage.model.appends import StagedAppend
-from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.health import is_temporary
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
@@ -50,21 +48,6 @@ class SegmentList:
         offset."""
         segments = self.all
         return segments[max(0, bisect_right(segments, offset, key=_base) - 1)]
-
-    def fitting(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
-        """Return how many of the leading appends can be written before the active segment must be
-        rolled. An append never spans two segments, so truncating one file can undo it."""
-        active = self.all[-1]
-        size, first_ms, count = active.tail.position, active.first_append_ms, 0
-        for append in appends:
-            aged = (
-                first_ms is not None and append.append_timestamp_ms - first_ms >= config.segment_ms
-            )
-            if size and (aged or size + append.size_bytes > config.segment_bytes):
-                break
-            size += append.size_bytes
-            count += 1
-        return count
 
     def roll(self) -> None:
         """Roll the active segment: begin a new one at its end offset.

@@ -1,17 +1,15 @@
 """The data types of an append, from the incoming batches to the callback when it is written."""
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from msgspec import Struct
 
 from millstream.record import BatchHeader
 from millstream_server.storage.model.errors import StorageError
-from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerState
 
 
-class IncomingBatch(NamedTuple):
+class IncomingBatch(Struct, frozen=True, gc=False):
     """A batch as its producer sent it. The caller has already validated its format and its
     ``crc``."""
 
@@ -38,7 +36,6 @@ class StagedBatch(Struct, frozen=True, gc=False):
 class StagedAppend(Struct, frozen=True, gc=False):
     """Batches of one partition that are appended together or not at all."""
 
-    key: LogKey
     # The log's generation when the offsets were assigned. A truncation increments the generation,
     # which invalidates this append.
     generation: int
@@ -49,8 +46,6 @@ class StagedAppend(Struct, frozen=True, gc=False):
     # The size in the segment file.
     size_bytes: int
     batches: list[StagedBatch]
-    # True if any batch wraps a Kafka batch.
-    has_kafka: bool
 
 
 # Called once per append, on the event loop, with the log's synced end offset and the error, if any.

@@ -18,11 +18,13 @@ from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.errors import MalformedAppendError
 
 
-class EpochRun(Struct, frozen=True):
+class EpochRun(Struct):
     """Consecutive batches of one leader epoch."""
 
     epoch: int
     batches: list[IncomingBatch]
+    # The offset after the last record.
+    end_offset: int = 0
 
 
 def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[EpochRun]:
@@ -50,7 +52,7 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
                 epoch = header.leader_epoch
                 runs.append(EpochRun(epoch, []))
             runs[-1].batches.append(IncomingBatch(batch, header))
-            end_offset += header.last_offset_delta + 1
+            runs[-1].end_offset = end_offset = end_offset + header.last_offset_delta + 1
     except CorruptBatchError as error:
         raise MalformedAppendError(f"the leader sent a corrupt batch: {error}") from None
     return runs

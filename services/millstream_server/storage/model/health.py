@@ -1,6 +1,9 @@
 """Tracks whether a log directory is online. Its logs and its writer share one instance."""
 
 import errno
+from threading import Lock
+from typing import Protocol
+from weakref import WeakSet
 
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.storage.model.errors import (
@@ -20,6 +23,13 @@ def is_temporary(error: OSError) -> bool:
     return error.errno in _NO_SPACE or error.errno in _DENIED
 
 
+class FailsWithDirectory(Protocol):
+    """A log, which is offline once its directory is."""
+
+    def fail(self, error: StorageError) -> None:
+        """Go offline. Any thread may call this."""
+
+
 class DirectoryHealth:
     """Records a directory's first fatal failure, which lasts until the process exits. Also detects
     a stalled disk, which may recover."""
@@ -31,6 +41,15 @@ class DirectoryHealth:
         # and the event loop reads it.
         self._operation_since_ms: int | None = None
         self.failure: DirectoryOfflineError | None = None
+        self._logs: WeakSet[FailsWithDirectory] = WeakSet()
+        self._lock = Lock()
+
+    def watch(self, log: FailsWithDirectory) -> None:
+        """Notify a log of the directory's failure, also if that has already happened."""
+        with self._lock:
+            self._logs.add(log)
+            if self.failure is not None:
+                log.fail(self.failure)
 
     def begin_operation(self) -> None:
         """Record that a disk operation begins, and that the previous one has finished."""
@@ -54,11 +73,14 @@ class DirectoryHealth:
 
     def fail(self, action: str, error: BaseException) -> DirectoryOfflineError:
         """Take the directory offline (invariant 32). Returns the error to raise."""
-        if self.failure is None:
-            self.failure = DirectoryOfflineError(
-                f"log directory {self._path} is offline: {action} failed: {error!r}"
-            )
-        return self.failure
+        with self._lock:
+            if self.failure is None:
+                self.failure = DirectoryOfflineError(
+                    f"log directory {self._path} is offline: {action} failed: {error!r}"
+                )
+                for log in self._logs:
+                    log.fail(self.failure)
+            return self.failure
 
     def error_for(self, action: str, error: OSError) -> StorageError:
         """Return the error to raise for a failed step that changed nothing. An I/O error also takes

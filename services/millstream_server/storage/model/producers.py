@@ -19,7 +19,7 @@ Batches from Kafka producers follow Kafka's rules: an unknown producer may begin
 number. A batch below the last five may therefore never have been stored, and is OUT_OF_ORDER.
 """
 
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple
 
@@ -75,7 +75,7 @@ class ProducerState(Struct, frozen=True, gc=False):
         return self.batches[-1].last_offset
 
 
-_APPEND = Verdict(Decision.APPEND)
+APPEND = Verdict(Decision.APPEND)
 _DUPLICATE = Verdict(Decision.DUPLICATE)
 _UNKNOWN_PRODUCER = Verdict(Decision.UNKNOWN_PRODUCER)
 _OUT_OF_ORDER = Verdict(Decision.OUT_OF_ORDER)
@@ -88,8 +88,8 @@ def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = 
     if not header.attributes & ATTRIBUTE_KAFKA:
         return _by_sequence(state, header, expired)
     verdict = _by_sequence(state, header, False)
-    if verdict is not _APPEND and verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
-        return _APPEND if state is None or expired else _OUT_OF_ORDER
+    if verdict is not APPEND and verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
+        return APPEND if state is None or expired else _OUT_OF_ORDER
     return verdict
 
 
@@ -98,11 +98,11 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     if state is not None and header.producer_epoch < state.epoch:
         return _INVALID_EPOCH
     if state is None or (expired and header.producer_epoch == state.epoch):
-        return _APPEND if sequence == 0 else _UNKNOWN_PRODUCER
+        return APPEND if sequence == 0 else _UNKNOWN_PRODUCER
     if header.producer_epoch > state.epoch:
-        return _APPEND if sequence == 0 else _OUT_OF_ORDER
+        return APPEND if sequence == 0 else _OUT_OF_ORDER
     if sequence == (state.batches[-1].last_sequence + 1) % SEQUENCE_MODULUS:
-        return _APPEND
+        return APPEND
     last = header.last_sequence
     for batch in state.batches:
         if batch.first_sequence == sequence and batch.last_sequence == last:
@@ -130,6 +130,10 @@ class ProducerTable:
 
     def __init__(self, states: Mapping[int, ProducerState] | None = None) -> None:
         self._states = dict(states or {})
+        #: Returns the state of a producer, or None if it is unknown.
+        self.get: Callable[[int], ProducerState | None] = self._states.get
+        #: Replaces the state of a producer.
+        self.put: Callable[[int, ProducerState], None] = self._states.__setitem__
 
     def __len__(self) -> int:
         return len(self._states)
@@ -142,18 +146,10 @@ class ProducerTable:
 
     __hash__ = None  # type: ignore[assignment]
 
-    def get(self, producer_id: int) -> ProducerState | None:
-        """Return the state of a producer, or None if it is unknown."""
-        return self._states.get(producer_id)
-
-    def put(self, producer_id: int, state: ProducerState) -> None:
-        """Replace the state of a producer."""
-        self._states[producer_id] = state
-
     def check(self, header: BatchHeader, *, expired: bool = False) -> Verdict:
         """Check one batch. The result is always APPEND for a non-idempotent producer (id 0)."""
         if header.producer_id == 0:
-            return _APPEND
+            return APPEND
         return decide(self._states.get(header.producer_id), header, expired=expired)
 
     def check_all(
@@ -168,7 +164,7 @@ class ProducerTable:
         verdicts = []
         for header in headers:
             verdicts.append(ahead.check(header, expired=header.producer_id in stale))
-            if verdicts[-1] is _APPEND and header.producer_id:
+            if verdicts[-1] is APPEND and header.producer_id:
                 ahead.advance(header, 0, 0)
                 stale.discard(header.producer_id)
         return verdicts

@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.model.appends import StagedAppend
+from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
@@ -112,27 +113,45 @@ class Segment:
         self._files.sync_directory(self._folder)
 
     # -- writing -----------------------------------------------------------------------------
-    def append(self, appends: Sequence[StagedAppend], index_interval: int) -> None:
-        """Write appends with one system call. After an OSError none of them is readable, and the
-        caller must call ``store.truncate_torn_tail``."""
-        frames, size = [], 0
+    def append(self, appends: Sequence[StagedAppend], config: LogConfig) -> int:
+        """Write the leading appends that fit with one system call, and return their number. It is
+        zero if the segment must be rolled first.
+
+        An append never spans two segments, so truncating one file can undo it. After an OSError
+        none of the appends is readable, and the caller must call ``store.truncate_torn_tail``.
+        """
+        position = end = self.tail.position
+        first_ms, batches, frames, count = self.first_append_ms, [], [], 0
         for append in appends:
-            size += append.size_bytes
-            for batch in append.batches:
-                frames.append(batch.frame)  # noqa: PERF401 - a generator would be slower
-        self.store.append(frames, size)
-        position = self.tail.position
-        for append in appends:
-            for batch in append.batches:
-                self._note(
-                    batch.base_offset,
-                    position,
-                    batch.max_timestamp_ms,
-                    batch.append_timestamp_ms,
-                    index_interval,
+            if end and (
+                end + append.size_bytes > config.segment_bytes
+                or (
+                    first_ms is not None
+                    and append.append_timestamp_ms - first_ms >= config.segment_ms
                 )
-                position += len(batch.frame)
-        self.tail = Tail(appends[-1].end_offset, position)
+            ):
+                break
+            end += append.size_bytes
+            for batch in append.batches:
+                batches.append(batch)
+                frames.append(batch.frame)
+            count += 1
+        if not count:
+            return 0
+        if position >= self.store.reserve_due_bytes:
+            self.store.reserve(min(config.segment_bytes - position, config.preallocate_bytes))
+        self.store.append(frames, end - position)
+        for batch in batches:
+            self._note(
+                batch.base_offset,
+                position,
+                batch.max_timestamp_ms,
+                batch.append_timestamp_ms,
+                config.index_interval_bytes,
+            )
+            position += len(batch.frame)
+        self.tail = Tail(batch.next_offset, end)
+        return count
 
     def note_placed(self, placed: PlacedBatch, interval: int) -> None:
         """Update indexes, timestamps, latest positions and tail for a batch found in the file."""

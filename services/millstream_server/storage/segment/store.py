@@ -34,6 +34,8 @@ class Store:
         self.used = True
         self._file: File | None = None
         self._allocated = 0
+        #: ``reserve`` need not be called while the file is smaller than this.
+        self.reserve_due_bytes = _RESERVE_FROM_BYTES
         # True while the file may end with part of a failed write.
         self._torn = False
         # The number of current users of the descriptor. After ``retire``, the last user closes it.
@@ -120,7 +122,8 @@ class Store:
         """Preallocate as many bytes as the file already has, up to ``ahead_max``. Does nothing
         while at least half of that amount is still preallocated."""
         ahead = min(ahead_max, self.size)
-        if ahead >= _RESERVE_FROM_BYTES and self._allocated - self.size < ahead // 2:
+        self.reserve_due_bytes = self.size + _RESERVE_FROM_BYTES // 4
+        if ahead >= _RESERVE_FROM_BYTES and self.reserved_bytes < ahead // 2:
             begin, end = self.size + self.reserved_bytes, self.size + ahead
             with self.writable() as file:
                 file.allocate(begin, end - begin)
@@ -142,7 +145,7 @@ class Store:
         with self.writable() as file:
             file.truncate(size)
             self.size = size
-            self._allocated = 0
+            self._allocated = self.reserve_due_bytes = 0
             file.sync()
             self.synced_size = size
 
@@ -188,11 +191,10 @@ class Store:
     def _leave(self, file: File) -> None:
         with self._lock:
             self._users -= 1
-            closes = not self.is_open and self._users == 0
-            if closes:
-                self._close(file)
-        if closes:
-            self._files.closed(self)
+            if self.is_open or self._users:
+                return
+            self._close(file)
+        self._files.closed(self)
 
     def close_if_idle(self) -> bool:
         """Close the file unless it is in use or has unsynced bytes. Returns True if it is

@@ -44,7 +44,7 @@ def stream(held: HeldBytes, owner: Owner) -> Stream:
     outbox = Outbox(lambda: None, pytest.fail)
     window = ConnectionWindow(65_535, held, lambda stream_id, size: None)
     reader = MessageReader(10_000, gunzip)
-    return Stream(1, owner, outbox, 65_535, window, 65_535, reader, lambda stream: None)
+    return Stream(1, owner, outbox, 65_535, window, 65_535, reader, lambda stream: None, {})
 
 
 def receive(stream: Stream, data: bytes, *, end: bool = False) -> None:

@@ -180,12 +180,12 @@ def test_credit_allows_one_large_batch_only_when_nothing_is_outstanding() -> Non
     assert not credit.allows(1)
     credit.grant(100)
     assert credit.allows(500)
-    credit.spend(60)
+    credit.bytes_left -= 60
     assert credit.allows(40)
     assert not credit.allows(41)
     credit.grant(60)
     assert credit.allows(500)
-    credit.spend(500)
+    credit.bytes_left -= 500
     assert credit.bytes_left == -400
     credit.grant(399)
     assert not credit.allows(1)
@@ -196,7 +196,7 @@ def test_credit_allows_one_large_batch_only_when_nothing_is_outstanding() -> Non
 def test_a_batch_above_8_mib_does_not_wait_for_credit_that_the_peer_returns_late() -> None:
     credit = Credit()
     credit.grant(10 << 20)
-    credit.spend(1 << 20)
+    credit.bytes_left -= 1 << 20
     assert credit.allows(15 << 20)
-    credit.spend(15 << 20)
+    credit.bytes_left -= 15 << 20
     assert not credit.allows(1)

@@ -122,7 +122,7 @@ def test_syncs_go_on_while_connections_hold_all_other_descriptors() -> None:
     begin_epoch(appender.directory, appender.log, 1)
     staged = appender.log.stage([make_batch()], 1, 1_000)
     appender.log.writer.write([staged])
-    appender.log.settle(1, None)
+    appender.log.in_flight -= 1
     files.most = files.open_files
     appender.log.writer.sync()  # syncing a new file also opens its folder
     assert appender.log.synced_end_offset == 1

@@ -25,20 +25,19 @@ def test_memory_returns_the_same_bytes_as_the_file(offset, bytes_max, end_offset
     if offset % 2 or not 0 < len(stored) <= bytes_max:
         assert found is None
     else:
-        data, next_offset, _ = found
-        assert data == stored == log.read(offset, ALL, next_offset)
+        assert found.data == stored == log.read(offset, ALL, found.next_offset)
 
 
 def test_a_batch_is_not_returned_before_it_is_written():
     appender = appender_with(1)
     appender.submit()
     assert appender.log.read_recent(2, ALL, ALL) is None
-    assert appender.log.read_recent(0, ALL, ALL)[1] == 2
+    assert appender.log.read_recent(0, ALL, ALL).next_offset == 2
 
 
 def test_all_logs_share_the_budget_and_the_oldest_batches_leave_first():
     appender = appender_with(3, recent_bytes_max=3000)
-    assert appender.log.read_recent(0, ALL, ALL)[1] == 6
+    assert appender.log.read_recent(0, ALL, ALL).next_offset == 6
     other = appender.directory.create_log(bytes(16), 1, appender.config)
     begin_epoch(appender.directory, other, 1)
     other.stage([make_batch((bytes(600),))], 1, 0)
@@ -55,7 +54,7 @@ def test_the_batch_of_a_failed_append_is_never_returned():
     appender.files.capacity_bytes = ALL
     appender.append(make_batch((b"a", b"b", b"c")))
     assert appender.log.read_recent(3, ALL, ALL) is None
-    assert appender.log.read_recent(2, ALL, ALL)[0] == appender.log.read(2, ALL, ALL)
+    assert appender.log.read_recent(2, ALL, ALL).data == appender.log.read(2, ALL, ALL)
 
 
 def test_truncated_and_deleted_batches_are_not_returned():

@@ -1,15 +1,18 @@
 """Appends are rejected before the disk is full, and accepted again when space is freed."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.replicas.disk import DiskRoom
+from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.replicas.disk import Disk, DiskRoom
 
 GIB = 1 << 30
 
 
 def room() -> DiskRoom:
-    return DiskRoom(reserve_bytes=1000, retry_ms=100, look_after_bytes=500)
+    return DiskRoom(reserve_bytes=1000, retry_ms=100)
 
 
 def refused(subject: DiskRoom, now_ms: int = 0, *, essential: bool = False) -> bool:
@@ -50,10 +53,17 @@ def test_a_full_disk_is_tried_again_after_a_while() -> None:
 
 @pytest.mark.parametrize("pieces", [(500,), (499, 1), (250, 250)])
 def test_the_usage_is_looked_at_after_so_many_bytes(pieces: tuple[int, ...]) -> None:
-    subject = room()
-    assert [subject.note_append(piece) for piece in pieces][-1]
-    subject.note_usage(GIB, GIB)
-    assert not subject.note_append(499)
+    asked = []
+    reads = SimpleNamespace(submit=lambda _, done: asked.append(done))
+    disk = Disk(
+        BrokerConfig(disk_look_after_bytes=500), None, SimpleNamespace(disk_usage=None), reads
+    )
+    for piece in pieces:
+        assert not asked
+        disk.take_room(piece, essential=False)
+    asked.pop()((GIB, GIB), None)
+    disk.take_room(499, essential=False)
+    assert not asked
 
 
 def test_a_disk_refuses_while_there_is_no_room_or_no_right_and_a_while_longer() -> None:

@@ -53,6 +53,7 @@ def progress(timers, woken):
 class Partition:
     closed = False
     progress_unknown = True
+    sent_watermark = sent_start = 0
 
 
 def test_one_timer_serves_all_that_are_stale(progress, timers, woken):
@@ -62,7 +63,8 @@ def test_one_timer_serves_all_that_are_stale(progress, timers, woken):
     assert timers.delays_s == [0.005]
     assert not progress.due
     timers.elapse()
-    assert (progress.due, woken) == (True, [True])
+    assert progress.due
+    assert woken == [True]
     assert progress.take() == [a, b]
     assert not progress.due
     assert progress.take() == []
@@ -89,13 +91,15 @@ def test_partitions_that_are_current_or_closed_are_left_out(progress, timers):
     assert progress.take() == [stale]
 
 
-def test_what_becomes_stale_while_it_is_due_goes_along(progress, timers):
-    a, b = Partition(), Partition()
-    progress.note(a)
+def test_a_partition_that_gets_records_waits_until_they_stop(progress, timers, woken):
+    one = Partition()
+    progress.note(one)
+    for _ in range(3):
+        one.sent_watermark += 1
+        timers.elapse()
+    assert not woken
     timers.elapse()
-    progress.note(b)
-    assert not timers.running
-    assert progress.take() == [a, b]
+    assert progress.take() == [one]
 
 
 def test_closed_it_wakes_nobody(progress, timers, woken):

@@ -11,7 +11,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
 from millstream_server.broker.replicas.reader import Reader
-from millstream_server.broker.replicas.runs import Run
+from millstream_server.storage.model.run import Run
 from tests.fakes.broker_node import batch_of
 
 FRAME = frame(batch_of(b"v" * 1000))
@@ -140,7 +140,7 @@ async def test_who_is_removed_has_no_turn(broker: Any) -> None:
     starved, read, ready = Partition("a"), Partition("b", cold=True), Partition("c")
     queue = queue_of(broker, read)
     assert names(queue, 1) == ""
-    queue.credit.spend(ENOUGH)
+    queue.credit.bytes_left -= ENOUGH
     queue.offer(starved)
     assert names(queue, 1) == ""
     queue.offer(ready)
