@@ -44,4 +44,4 @@ def retyped(batch: "IncomingBatch") -> "IncomingBatch":
         producer_epoch=header.producer_epoch,
         base_sequence=header.base_sequence | RETYPED,
     )
-    return IncomingBatch(flagged, parse_header(flagged))
+    return type(batch)(flagged, parse_header(flagged))
