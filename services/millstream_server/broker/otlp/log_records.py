@@ -24,6 +24,16 @@ _ORIGIN = {"service": "service.name", "host": "host.name", "pid": "process.pid"}
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
+class _Double(float):
+    """A number that a line spells as ``json`` does: 1e-05 and 1e+16, not 0.00001 and 1e16."""
+
+    __slots__ = ()
+
+
+# msgspec is several times as fast as ``json``. It calls the hook for each ``_Double``.
+_encode_compactly = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(repr(number))).encode
+
+
 def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dict[str, object]]:
     """Return the attributes of a resource as header values, and the core fields that it adds to
     each of its lines."""
@@ -62,10 +72,10 @@ def line_of(
     last = _details(record, attributes, level)
     last.update(scope_fields)
     derived = {**_origin(attributes), **origin, **_exception(attributes)} if attributes else origin
-    # This is several times as fast as ``json``. Formatting adds a space after each separator.
-    line = msgspec.json.format(msgspec.json.encode({**first, **derived, **last}), indent=0)
+    # Formatting adds a space after each comma and colon.
+    line = msgspec.json.format(_encode_compactly({**first, **derived, **last}), indent=0)
     if len(line) > bytes_max:
-        line = msgspec.json.format(msgspec.json.encode(first | last), indent=0)
+        line = msgspec.json.format(_encode_compactly(first | last), indent=0)
     return line, time_ns // 1_000_000 or None
 
 
@@ -134,7 +144,7 @@ def _second(seconds: int) -> str:
 
 
 def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
-    # A repeated field is slow to iterate over, so it is copied to a list.
+    # Slicing copies the repeated field to a list, which is much faster to iterate over.
     return {one.key: _plain(one.value) for one in pairs[:]} if pairs else {}
 
 
@@ -152,7 +162,9 @@ def _plain(value: AnyValue) -> object:
             return b64encode(value.bytes_value).decode()
         case "double_value" if not math.isfinite(value.double_value):
             return _encode(value.double_value)
-        case "bool_value" | "int_value" | "double_value":
+        case "double_value":
+            return _Double(value.double_value)
+        case "bool_value" | "int_value":
             return getattr(value, kind)
     return None
 

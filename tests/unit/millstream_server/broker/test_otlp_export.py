@@ -4,7 +4,7 @@ import json
 
 import grpc
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
@@ -14,6 +14,7 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.otlp.log_records import line_of
 from millstream_server.broker.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
@@ -250,3 +251,13 @@ def test_random_bytes_are_decoded_or_raise_value_error(data):
     except ValueError:
         return
     assert LogRecord.FromString(record.SerializeToString()).ByteSize() == record.ByteSize()
+
+
+@given(st.floats(allow_nan=False, allow_infinity=False), st.text(), st.sampled_from([0, 1000]))
+@example(1e16, "", 0)
+@example(1e-05, "\x00\x7f\u2028é", 1000)
+def test_a_line_has_the_same_text_as_from_the_json_module(number, key, bytes_max):
+    value = AnyValue(double_value=number)
+    record = LogRecord(body=value, attributes=[KeyValue(key=key, value=value)])
+    expected = json.dumps({"message": number, "attributes": {key: number}}, ensure_ascii=False)
+    assert line_of({}, {}, bytes_max, record)[0] == expected.encode()
