@@ -10,8 +10,7 @@ The per-record loops decode short varints inline, because a call would cost more
 """
 
 from collections.abc import Iterable
-
-from msgspec import Struct
+from typing import NamedTuple
 
 from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
@@ -30,7 +29,7 @@ _TIME_DELTA_MS_MAX = 1 << 62
 # Lengths below this take at most two bytes.
 _SHORT = 1 << 13
 _SHORT_VARINTS = [encode_varint(number << 1) for number in range(_SHORT)]
-# The numbers that take one byte, by that byte.
+# The value of each one-byte varint, indexed by that byte.
 _SIGNED = [(byte >> 1) ^ -(byte & 1) for byte in range(0x80)]
 _NULL = b"\x01"
 # The distance from a record to the next, looked up by the first byte of its length. A length that
@@ -46,7 +45,8 @@ _Headers = tuple[tuple[str, bytes | None], ...]
 Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
 
 
-class Record(Struct, gc=False):
+# Not a msgspec.Struct, because search workers import this module and must start quickly.
+class Record(NamedTuple):
     """One record, with its timestamp and offset relative to its batch."""
 
     timestamp_delta_ms: int
@@ -122,7 +122,7 @@ def read_record(
         raise CorruptRecordsError("the fields of a record do not end with it")
     if abs(time_delta_ms) > _TIME_DELTA_MS_MAX:
         raise CorruptRecordsError("the timestamp of a record is out of range")
-    return Record(time_delta_ms, offset_delta, key, value, tuple(headers))
+    return tuple.__new__(Record, (time_delta_ms, offset_delta, key, value, tuple(headers)))
 
 
 def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -> Columns:
