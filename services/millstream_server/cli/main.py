@@ -64,8 +64,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The command has succeeded, and only the last flush failed. If a closed pipe interrupts a
-        # command, Typer exits with 1, so that an incomplete check or change is not a success.
+        # Only the final flush can raise this, after the command has succeeded. If the pipe closes
+        # while the command is still running, Typer handles the error and exits with 1.
         Output().discard()
         return EXIT_OK
     except Exception as error:  # noqa: BLE001 - typer's parser errors have no public base class

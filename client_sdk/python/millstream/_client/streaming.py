@@ -15,12 +15,12 @@ class RequestQueue:
     """Writes a call's requests in order: immediately if possible, and otherwise when it drains."""
 
     def __init__(self, on_written: Callable[[Any], None] | None = None) -> None:
-        """``on_written`` is called with each request, once the call has space for the next one."""
+        """``on_written`` is called with each written request, once the call can accept another."""
         self._on_written = on_written
         self._call: Any = None
         self._waiting: deque[Any] = deque()
         self._writable = False
-        # Set while all requests have been written.
+        # Set while the call is connected and no request is waiting to be written.
         self.drained = asyncio.Event()
 
     async def connect(self, call: Any) -> None:
@@ -84,7 +84,8 @@ class _GrpcioCall:
 
     def when_drained(self, callback: Callable[[], None]) -> None:
         def written(writing: asyncio.Task[None]) -> None:
-            if not writing.cancelled() and writing.exception() is None:  # else the reader raises
+            # If the write has failed, reading from the call raises the error.
+            if not writing.cancelled() and writing.exception() is None:
                 callback()
 
         self._writing.add_done_callback(written)

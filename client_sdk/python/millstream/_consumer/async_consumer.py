@@ -333,12 +333,14 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def consume_batches(
         self, timeout: float | None = None, *, keys: bool = True, headers: bool = True
     ) -> list[ConsumerBatch]:
-        """Like ``consume_batch``, but return the available batches, and combine small ones.
+        """Return several batches as columns. Small batches of a partition are merged into one.
 
-        Whole batches are added until there are at least max.poll.records records, or until their
-        uncompressed size exceeds a sixteenth of fetch.max.bytes. With ``keys=False`` or
-        ``headers=False``, that column need not be decoded and may be None. Returns an empty list
-        after ``timeout`` seconds.
+        The call stops adding batches once it has max.poll.records records, or once their
+        uncompressed size exceeds a sixteenth of fetch.max.bytes. It never splits a batch, so it
+        may return more than either limit. Deserializers are not called.
+
+        Pass ``keys=False`` or ``headers=False`` to skip decoding that column, which may then be
+        None. Returns an empty list after ``timeout`` seconds. The default is no time limit.
         """
         take, limit = self._core.delivery.take_batches, self._config.max_poll_records
         batches = await self._poll(
@@ -391,11 +393,11 @@ class AsyncConsumer(UnsupportedConsumerNames):
         finally:
             now_ms = self._now_ms()
             core.end_poll(now_ms)
-            if waited:  # Other tasks have had their chance.
+            if waited:  # Other tasks ran during the wait, so the next poll need not yield.
                 self._yield_at_ms = now_ms + _YIELD_INTERVAL_MS
 
     async def _connect_within(self, timeout_ms: int | None) -> bool:
-        """Connect for a poll. Returns False if the poll's short timeout has passed."""
+        """Connect for a poll. Returns False if the poll's timeout expires first."""
         try:
             await self._connect(timeout_ms)
         except (TimedOutError, UnavailableError):

@@ -101,7 +101,7 @@ class Delivery:
         self._touched.pop(name, None)
 
     def take(self, records_max: int) -> Records | None:
-        """Return up to ``records_max`` records by partition and in offset order, or None."""
+        """Return up to ``records_max`` records, grouped by partition, or None if none is ready."""
         out: Records = {}
         left = records_max
         while left > 0:
@@ -124,8 +124,8 @@ class Delivery:
         return taken
 
     def take_batches(self, records_max: int, *, keys: bool, headers: bool) -> list[ConsumerBatch]:
-        """Return whole batches as columns, until they have ``records_max`` records or the
-        fetcher's ``delivery_bytes``."""
+        """Return whole batches as columns. Stops once they have ``records_max`` records, or once
+        their size exceeds the fetcher's ``delivery_bytes``."""
         decode = partial(decode_columns, keys=keys, headers=headers)
         batches = []
         left, bytes_left = records_max, self._fetcher.delivery_bytes

@@ -16,7 +16,7 @@ class Waiters:
         self._timer_at_s = 0.0
 
     def add(self, timeout_ms: int | None) -> "asyncio.Future[None]":
-        """Return a future that completes with the next ``wake``, within ``timeout_ms`` at most."""
+        """Return a future that completes at the next ``wake``, or within ``timeout_ms``."""
         loop = asyncio.get_running_loop()
         if timeout_ms is not None:
             at_s = loop.time() + timeout_ms / 1000

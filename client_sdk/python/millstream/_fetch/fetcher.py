@@ -433,7 +433,7 @@ class Fetcher:
             if part:
                 parts.append(part)
                 count += len(part)
-                size += payload_bytes  # A compressed batch may be much larger than in the window.
+                size += payload_bytes  # This is the size after decompression.
         return OffsetAndEpoch(offset, position.epoch), size
 
     def _next_batch(self, partition: Partition, push: Push) -> bytes:
@@ -454,7 +454,7 @@ class Fetcher:
     def next_columns(
         self, decode: DecodeColumns = decode_columns, combined_max: int = 0
     ) -> tuple[Partition, Any, OffsetAndEpoch, int] | None:
-        """Like ``next_chunk``, but as columns, by ``decode_columns`` or ``decode_to_arrow``.
+        """Like ``next_chunk``, but decode with ``decode_columns`` or ``decode_to_arrow``.
 
         With ``decode_columns``, small batches are combined until they have ``combined_max``
         records, or ``_COMBINED_COLUMNS_RECORDS`` if that is less. Returns the partition, the

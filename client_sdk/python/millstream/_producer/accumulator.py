@@ -85,8 +85,8 @@ class Accumulator:
         """Close the first ``count`` drafts of a queue, or all of them if ``count`` is None."""
         left = len(queue.drafts) if count is None else count
         for _ in range(left):
-            # Close the batch before removing it. Other threads can only tell that it may still grow
-            # while it is in the queue.
+            # Close the batch before removing it, because other threads look for batches that may
+            # still grow only in this queue.
             self._returned += queue.drafts[0].close()
             batch = queue.drafts.popleft()
             self._closed += batch.bytes

@@ -138,7 +138,7 @@ class AsyncProducer(UnsupportedProducerNames):
         and BufferFullError or TimedOutError after max.block.ms. In all these cases the record is
         not sent.
         """
-        # Python optimizes these loads, but not a direct call of an instance attribute.
+        # CPython calls a function in a local variable faster than one in an instance attribute.
         loop_runs, append = self._loop_runs, self._core.append
         if not loop_runs():
             self._check()

@@ -59,7 +59,7 @@ class Dispatcher:
         self._wake_at_ms = 0
         self._tick_timer: asyncio.TimerHandle | None = None
         self._memory_freed = asyncio.Event()
-        # The number of calls that wait for buffer.memory, and so for ``memory_freed``.
+        # The number of calls that wait for buffer.memory. If it is 0, skip ``memory_freed``.
         self.memory_waiters = 0
         self.closed = False
         watch_forks(self)
@@ -222,7 +222,7 @@ class Dispatcher:
             self._wake_by(sender.wake_at_ms, now_ms)
 
     def _wake_by(self, moment_ms: int, now_ms: int) -> None:
-        """Call ``send_due`` at this time or earlier. An earlier timer is cheaper than a new one."""
+        """Call ``send_due`` no later than ``moment_ms``. A timer that fires earlier is kept."""
         if self._wake_timer is not None:
             if self._wake_at_ms <= moment_ms:
                 return

@@ -117,7 +117,8 @@ class TopicLanes:
         self.by_number: dict[int, Lane] = {}
         # The lanes of recently used keys.
         self.by_key: dict[bytes, Lane] = {}
-        # Records without a key go here until the batch is full or sent. It is chosen when needed.
+        # The lane for records without a key, until its batch is full or sent. If this is None, the
+        # next such record chooses a lane.
         self.sticky: Lane | None = None
         self._last_sticky = 0
 
@@ -221,7 +222,7 @@ class Intake:
                 lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
             draft = lane.draft
             free_bytes = draft.free_bytes - size
-            wall_s = self._wall_s  # Python optimizes this load, but not `self._wall_s()`.
+            wall_s = self._wall_s  # CPython calls a function in a local variable faster.
             now_s = wall_s()
             if (
                 free_bytes < 0

@@ -49,7 +49,7 @@ _REQUEST_BYTES_TARGET = 256 * 1024
 _SEQUENCES_MAX = 10_000
 _OK = errors_pb2.ERROR_REASON_UNSPECIFIED
 _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
-# A newer broker may report other numbers.
+# A newer broker may report a durability that is not in this table.
 _DURABILITIES = {durability.value: durability for durability in Durability}
 
 

@@ -1,4 +1,4 @@
-"""A produce stream. Its task only connects and handles the end of the stream."""
+"""A produce stream. Callbacks handle its messages, and a task waits for the stream to close."""
 
 import asyncio
 from collections.abc import Callable

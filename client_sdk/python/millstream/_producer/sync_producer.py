@@ -137,7 +137,8 @@ class Producer(UnsupportedProducerNames):
         ForkedError, and BufferFullError or TimedOutError after max.block.ms. In all these cases the
         record is not sent.
         """
-        append = self._core.append  # Python optimizes this load, but not a direct call.
+        # CPython calls a function in a local variable faster than one in an instance attribute.
+        append = self._core.append
         place = append(topic, value, key, headers, partition, timestamp_ms)
         if place is None:
             place = self._append_later(topic, value, key, headers, partition, timestamp_ms)
@@ -336,9 +337,10 @@ class Producer(UnsupportedProducerNames):
 
 
 def _is_called(due: DueCallbacks) -> bool:
-    """Return True if callbacks that are marked as running run in another thread or up this stack.
+    """Return True if callbacks that are marked as running really are running.
 
-    The latter happens when a callback polls. A marker left by an interrupted call is ignored.
+    They may run in another thread, or further up this thread's stack if a callback polls. The mark
+    is stale if an interrupted call in this thread has left it behind.
     """
     if due.running != get_ident():
         return True

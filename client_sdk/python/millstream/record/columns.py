@@ -34,7 +34,7 @@ _BYTE_FIELDS = attrgetter(
     "key_ends", "keys", "null_keys", "value_ends", "values", "null_values",
     "timestamp_deltas_ms", "offset_deltas",
 )  # fmt: skip
-# From this payload size on, locating the values costs less than letting Protobuf copy them.
+# In a payload of at least this size, finding the values is cheaper than letting Protobuf copy them.
 _LARGE_BYTES = 32 * 1024
 
 
@@ -135,8 +135,9 @@ def parse_records(payload: bytes, count: int) -> Any:
 
 
 def _parse(payload: bytes, count: int, value_bytes: int = 0) -> tuple[Any, tuple[bytes, ...]]:
-    """Like ``parse_records``, but also return ``_BYTE_FIELDS``, since each access copies them.
+    """Like ``parse_records``, but also return the values of the fields in ``_BYTE_FIELDS``.
 
+    Callers use these values, because Protobuf copies a field each time that it is read.
     ``value_bytes`` is the size of the values if the caller has removed them from the payload.
     """
     try:
@@ -272,7 +273,10 @@ def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, 
 
 
 def _split(ends: bytes, data: bytes, nulls: bytes, start: int = 0) -> list[Any]:
-    """Split the column at ``start``, whose last end position is known to match its size."""
+    """Split the column that begins at ``data[start]`` into its items.
+
+    The caller must have checked that the last end position equals the size of the column.
+    """
     items: list[bytes | None] = [data]
     if len(ends) != 4 or start:
         column = BytesIO(data)  # This shares the bytes.

@@ -195,8 +195,8 @@ class _Export(Struct):
         *,
         repeats: bool = False,
     ) -> _Result:
-        """Decode a message and convert it. If it ``repeats``, the result may be shared with other
-        exports, and must not be changed. Raises ServiceError."""
+        """Decode a message and convert it. With ``repeats``, the result is cached for other
+        exports, so the caller must not change it. Raises ServiceError."""
         result: _Result
         if repeats and len(data) <= _CACHED_BYTES_MAX:
             result, pruned = _cached(message_type, bytes(data), convert)

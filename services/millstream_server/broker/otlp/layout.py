@@ -16,7 +16,7 @@ _REPEATED_BYTES_MAX = 1_000_000_000
 # Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the
 # resource or the scope, and field 2 lists the `ScopeLogs` or the log records.
 _FIRST, _SECOND = delimited_tag(1), delimited_tag(2)
-# A step of the scan covers this many fields, which takes about a tenth of a millisecond.
+# The scan cycles through these flags, and so yields after every 128 fields (about 0.1 ms).
 _STEP = (False,) * 127 + (True,)
 
 
@@ -41,7 +41,8 @@ class Layout:
         # The encoded resources and scopes that have records, one after another. They are copied,
         # because Protobuf merges a message that is sent in several parts.
         self._resources, self._scopes = bytearray(), bytearray()
-        # Two numbers for each of them: its end in those bytes, and the index after its last record.
+        # Two numbers per resource or scope: its end position in the buffer above, and the index
+        # after its last record.
         self._resource_ends, self._scope_ends = array("I"), array("I")
 
     def scan(self, request: memoryview) -> Iterator[None]:

@@ -31,7 +31,7 @@ from millstream_server.runtime.text.topic_patterns import is_pattern, regular_ex
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
 _RECORDS_PER_COMMITTING_POLL = 500
-# Each poll switches threads twice, so other polls are large. The SDK also limits their bytes.
+# A consumer that does not commit uses large polls, because each poll switches threads twice.
 _RECORDS_PER_POLL = 10_000
 # With the SDK's default of 16 MiB, batches leave the CPU's cache before they are printed.
 _FETCH_BYTES = 4 * 1024 * 1024
@@ -284,7 +284,7 @@ def _read_assigned(
     }
     commits = bool(invocation.consumer_config(config).group_id)  # set by -X or --config
     backlog = sum(ends[partition_id] - first for partition_id, first in starts.items())
-    # Records in the pipe count as printed, so a consumer that commits keeps the pipe small.
+    # Records in the pipe may be committed before they are read, so do not enlarge it in that case.
     if not commits and backlog > _RECORDS_PER_POLL:
         enlarge_pipe(invocation.output.stdout)
     with invocation.consumer(config) as consumer:
@@ -422,7 +422,7 @@ def _poll_batches(consumer: Any, writer: _Sink) -> list[RecordColumns]:
 
 
 def _poll_records(consumer: Any, left: int) -> list[RecordColumns]:
-    """Read at most ``left`` records, unless that is 0.
+    """Read at most ``left`` records. If ``left`` is 0, only the limit per poll applies.
 
     A consumer that commits cannot take whole batches. It would commit the records after the limit,
     and a slow reader of the pipe could delay the next poll beyond max.poll.interval.ms.

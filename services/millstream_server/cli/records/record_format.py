@@ -97,7 +97,7 @@ class JsonFormat:
             return [start + b"null"]
         try:
             texts = [None if item is None else item.decode() for item in items]
-        except UnicodeDecodeError:  # The name of the field differs between the records.
+        except UnicodeDecodeError:  # Records that are not UTF-8 use another field name.
             return [(b"%b", [self._fields(_json_bytes(name, item)) for item in items])]
         return [start, (b"%b", list(map(self._encode, texts)))]
 
@@ -107,7 +107,7 @@ class JsonFormat:
         return b"%b", _each_distinct(lambda one: self._fields(_json_headers(one)), column)
 
     def _fields(self, fields: dict[str, object]) -> bytes:
-        """Encode the fields for the middle of an object."""
+        """Encode fields with a leading comma and no braces, to insert them into an object."""
         return b", " + self._add_spaces(self._encode(fields), indent=0)[1:-1] if fields else b""
 
 
@@ -137,7 +137,7 @@ def _fill(template: bytes, columns: Sequence[Sequence[Any]], end: bytes) -> byte
 
 
 def _each_distinct(render: Callable[[Any], bytes], items: Sequence[Any]) -> list[bytes]:
-    """Render the items of a column in which items often repeat."""
+    """Render a column, and call ``render`` only once for each distinct item."""
     rendered = {item: render(item) for item in set(items)}
     return list(map(rendered.__getitem__, items))
 

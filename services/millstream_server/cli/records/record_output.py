@@ -12,7 +12,7 @@ from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.records.record_columns import RecordColumns
 from millstream_server.cli.records.record_format import JsonFormat, RecordFormat
 
-# The usual size of a large batch. A pipe starts with 64 KiB, and a larger one is not faster.
+# The usual size of a large batch. A pipe has 64 KiB by default, and over 256 KiB does not help.
 _PIPE_BYTES = 256 * 1024
 
 

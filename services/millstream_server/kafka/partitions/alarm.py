@@ -1,8 +1,8 @@
 """A deadline that is cheap to set and to clear.
 
-A busy consumer's fetches each wait for a moment, and end long before they expire. Instead of a
-timer per fetch, its connection has one timer, which is left running and checks the current deadline
-when it fires.
+The fetches of a busy consumer complete long before their deadlines, so a timer per fetch would
+almost always be cancelled. Instead, each connection keeps one timer running, which checks the
+current deadline when it fires.
 """
 
 import asyncio

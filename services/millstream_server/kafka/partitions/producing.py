@@ -110,8 +110,11 @@ class Producing:
     def _split(
         self, request: produce.ProduceRequest, pending: _Pending
     ) -> tuple[list[_Part], bool]:
-        """Lay out the response. Return the partitions in reverse order, and whether this broker may
-        be about to become the leader of one of them."""
+        """Add an empty result for each partition to the response.
+
+        Returns the partitions in reverse order, so that ``pop`` takes them in request order, and
+        whether this broker may be about to become the leader of one of them.
+        """
         leaders, parts, is_coming = self._leaders, [], False
         named: set[PartitionName] = set()
         topics: list[produce.TopicProduceResponse] = []

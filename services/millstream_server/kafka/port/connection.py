@@ -50,8 +50,8 @@ _URGENT_KEYS = frozenset(
 _LINGER_S = 1.0
 # Pieces that are smaller on average are cheaper to join than to send one by one.
 _PIECE_BYTES_MIN = 2048
-# A connection's requests count against the memory limits only if they are at least this large
-# together. Less is negligible, compared with the memory of the connection itself.
+# A connection's requests count against the memory limits only if their total size is at least this.
+# A smaller amount is negligible compared with the memory that the connection itself uses.
 _COUNTED_BYTES_MIN = 1024
 
 

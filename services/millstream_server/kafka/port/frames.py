@@ -33,7 +33,7 @@ class Frames:
         self.next_bytes = 0
         #: True if the next request is complete.
         self.has_request = False
-        #: Why the next bytes cannot be a request; empty if they can.
+        #: The error message if the next size field is invalid, and otherwise empty.
         self.problem = ""
 
     def feed(self, data: bytes) -> None:
