@@ -38,7 +38,8 @@ def inner(batch):
 
 
 def converted(batch):
-    return [one for _, one in read_by_sdk(b"".join(part.data for part in to_columnar(*batch)))]
+    parts = to_columnar(batch.data, batch.header)
+    return [one for _, one in read_by_sdk(b"".join(part.data for part in parts))]
 
 
 @pytest.mark.parametrize("codec", range(5))
@@ -147,7 +148,7 @@ def test_names_of_headers_come_out_as_utf_8():
 def test_the_sdk_refuses_a_batch_that_was_not_converted():
     [batch] = taken_in(GOOD)
     with pytest.raises(NewerBatchError):
-        read_by_sdk(frame(placed_like(*batch)))
+        read_by_sdk(frame(placed_like(batch.data, batch.header)))
 
 
 def mangled(random, data):
