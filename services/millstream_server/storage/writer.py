@@ -166,7 +166,11 @@ class DirectoryWriter:
                 except Exception as error:  # noqa: BLE001 - after a bug, nothing may succeed
                     part.error = self._directory.health.fail("writing", error)
                 self._settle(part)
-                _complete(part)
+                try:
+                    _complete(part)
+                except Exception:
+                    self._soon(self._commit)  # a bug in a callback must not stall the other logs
+                    raise
         if self._round:
             self._start()
         elif self._idle_callbacks:
@@ -215,7 +219,7 @@ class DirectoryWriter:
         *,
         at_offset: int | None = None,
     ) -> None:
-        """Durably begin a leader epoch at the log end offset, after all work submitted so far.
+        """Durably begin a leader epoch at the log end offset, after the log's earlier work.
 
         No append can be staged until this has finished. ``done`` receives the start offset of the
         epoch. If ``at_offset`` is given and differs from the log end offset, records of an earlier

@@ -78,6 +78,18 @@ def test_an_append_that_needs_a_sync_takes_earlier_page_cache_appends_along() ->
     assert appender.log.synced_end_offset == 4
 
 
+def test_a_callback_that_fails_does_not_stall_the_appends_of_other_logs() -> None:
+    appender = page_cache_appender()
+    other = appender.directory.create_log(bytes(16), 0, appender.config)
+    begin_epoch(appender.directory, other, 1)
+    appender.writer.submit(other, other.stage([make_batch()], 1, 0), lambda *_: int("a bug"))
+    appender.stage()
+    with pytest.raises(ValueError, match="a bug"):
+        appender.executor.run()
+    appender.executor.run()
+    assert appender.acknowledged == [(0, 1), (1, 2)]
+
+
 def test_nothing_is_acknowledged_before_its_sync() -> None:
     appender = Appender()
     appender.submit(make_batch())
