@@ -113,6 +113,7 @@ class FetchStream:
         if cursor is not None:
             cursor.replica.readers.pop(cursor, None)
             self._pushes.remove(cursor)
+            self._moved.pop(cursor, None)
 
     def _send_error(self, key: tuple[bytes, int], token: int, error: ServiceError) -> None:
         self._context.counters.errors["fetch", error.reason] += 1

@@ -1,7 +1,7 @@
 """Tracks the high watermarks and log start offsets that a peer has not received yet.
 
 These offsets are normally sent with records. If no records follow, they are sent on their own after
-a delay, for all partitions at once.
+one or two delays, for all partitions at once.
 """
 
 import asyncio
@@ -46,7 +46,8 @@ class PendingProgress(Generic[P]):
         return [one for one in due if not one.closed and one.progress_unknown]
 
     def close(self) -> None:
-        """Stop the timer."""
+        """Stop the timer, and release the partitions."""
+        self._stale, self.due = {}, {}
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

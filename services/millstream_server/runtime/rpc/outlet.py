@@ -44,17 +44,22 @@ class Outlet:
     @asynccontextmanager
     async def open(self) -> AsyncIterator[None]:
         """Send messages during this context, whose body usually reads from the stream. If ``fail``
-        is called or ``next_message`` raises an error, the context ends with that error."""
+        is called or ``next_message`` raises an error, the context ends with that error. An outlet
+        can be opened only once."""
         try:
             async with asyncio.timeout(None) as self._scope:
                 self.wake()
                 yield
+            if self._error is not None:  # the body finished before it could be interrupted
+                raise self._error
         except TimeoutError:
             if self._error is None:
                 raise
             raise self._error from None
         finally:
-            self._scope = None
+            # Reference cycles would keep each finished call in memory until a full collection.
+            self._scope = self._error = None
+            self.wake = self._next_message = _nothing
 
     def fail(self, error: Exception) -> None:
         """Stop sending, and interrupt the body of ``open`` with this error."""
@@ -95,3 +100,7 @@ class Outlet:
     def _drained(self) -> None:
         self._blocked = False
         self.wake()
+
+
+def _nothing() -> None:
+    """Replaces the callbacks of a closed outlet."""
