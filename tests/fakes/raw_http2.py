@@ -47,16 +47,23 @@ class RawClient:
     def begin(self, stream_id: int, block: bytes = REQUEST) -> None:
         self.writer.write(frame(HEADERS, END_HEADERS, stream_id, block))
 
+    async def next_frame(self, kind: int | None = None) -> tuple[int, int, int, bytes]:
+        """Return the kind, flags, stream id and payload of the next frame, or of the next one of
+        this kind."""
+        while True:
+            head = await self.reader.readexactly(HEAD_BYTES)
+            payload = await self.reader.readexactly(int.from_bytes(head[:3], "big"))
+            if kind in (None, head[3]):
+                return head[3], head[4], int.from_bytes(head[5:], "big"), payload
+
     async def frames(self) -> list[tuple[int, int, int, bytes]]:
         """Read all frames until the server closes the connection."""
         found = []
         while True:
             try:
-                head = await self.reader.readexactly(HEAD_BYTES)
-                payload = await self.reader.readexactly(int.from_bytes(head[:3], "big"))
+                found.append(await self.next_frame())
             except (asyncio.IncompleteReadError, ConnectionError):
                 return found
-            found.append((head[3], head[4], int.from_bytes(head[5:], "big"), payload))
 
     async def goaway(self) -> tuple[int, str]:
         """Return the code and message of the GOAWAY with which the server closed the connection."""
