@@ -1,9 +1,9 @@
 """Serves one `Produce` stream: reads requests with batches, and sends their results.
 
 A request becomes one append per partition, within the callback that received it. All results of one
-event loop iteration are sent in one message. The bytes of
-in-flight requests are limited per connection and per broker, and requests above a limit are
-rejected (invariant 40, bounded resources).
+event loop iteration are sent in one message. The bytes of in-flight requests are limited per
+connection and per broker, and requests above a limit are rejected (invariant 40, bounded
+resources).
 """
 
 import asyncio

@@ -57,7 +57,7 @@ class BrokerConfig(Struct, frozen=True):
     fetch_positions_max: int = 10_000
     # Longest `max_wait_ms` of a fetch stream.
     fetch_wait_ms_max: int = 60_000
-    # High watermark updates without records are pushed together, with at most this delay.
+    # High watermark updates without records are pushed together, after at most twice this delay.
     watermark_push_ms: int = 5
     # The same delay for a follower from which no client reads. Most updates then need no message of
     # their own, because the next records carry them.

@@ -41,7 +41,7 @@ class Stream(Protocol):
         """Send a response without waiting. ``Outlet`` calls this."""
 
     def when_drained(self, callback: Callable[[], None]) -> None:
-        """Call ``callback`` once more may be sent, after ``write_now`` has returned False."""
+        """Call ``callback`` when more may be sent, after ``write_now`` has returned False."""
 
     async def send_initial_metadata(self, metadata: Any, /) -> None:
         """Send the response headers before the first response."""

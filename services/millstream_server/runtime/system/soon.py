@@ -29,8 +29,8 @@ class Soon:
             self._loop.call_soon(self._run)
 
     def after(self, handle: Callable[[T], R], message: T) -> R:
-        """Handle a message, and then run the jobs that it has added within this call. This saves a
-        turn of the event loop if later messages would not share those jobs."""
+        """Handle a message, and then run the jobs that it has added within this call. This saves
+        an event loop iteration if later messages would not share those jobs."""
         if self._scheduled:
             return handle(message)
         self._scheduled = True
