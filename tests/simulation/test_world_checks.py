@@ -220,7 +220,7 @@ class OneLog:
             path="/log",
             failure=None,
             config=SimpleNamespace(compacted=False),
-            files=SimpleNamespace(generation=0),
+            generation=0,
             written_end_offset=0,
             start_offset=0,
         )

@@ -37,7 +37,8 @@ def check_records(data):
     accepted."""
     for batch in data.split(_SEPARATOR):
         with suppress(ServiceError):
-            for stored, header in taken_in(changed(batch.ljust(_BATCH_HEADER_BYTES))):
+            for taken in taken_in(changed(batch.ljust(_BATCH_HEADER_BYTES))):
+                stored, header = taken.data, taken.header
                 converted = b"".join(part.data for part in to_columnar(stored, header))
                 offsets = [offset for offset, _ in read_by_sdk(converted)]
                 assert offsets == list(range(header.record_count))
