@@ -58,7 +58,7 @@ def batches():
     keys, values = make_records(_RECORDS, 100)
     sent = kafka_batch(map(Sent, values, keys))
     [stored] = taken_in(sent)
-    [part] = to_columnar(*stored)
+    [part] = to_columnar(stored.data, stored.header)
     columnar = part.data[read_frame(part.data, 0, len(part.data)).batch_start :]
 
     def check():
@@ -66,7 +66,7 @@ def batches():
 
     works = {
         "check_us": check,
-        "to_columns_us": lambda: to_columnar(*stored),
+        "to_columns_us": lambda: to_columnar(stored.data, stored.header),
         "to_kafka_us": lambda: to_kafka(columnar, parse_header(columnar), log_append_time=False),
     }
     return {name: _median_us(work, 10) / _RECORDS for name, work in works.items()}
