@@ -108,8 +108,8 @@ class BrokerMetrics(Collector):
         )
         yield _histograms(
             "millstream_request_stage_seconds",
-            "Duration of each stage of a write: queue, append (write and sync), replicate and "
-            "respond.",
+            "Duration of each stage of a write: queue, append (assign offsets), replicate (write, "
+            "sync and replicate) and respond.",
             "stage",
             counters.stages,
         )
