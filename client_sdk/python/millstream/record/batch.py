@@ -166,10 +166,8 @@ def verify_header_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
 
 def verify_batch(batch: bytes | memoryview, header: BatchHeader) -> None:
     """Check both checksums (invariant 31, checksums). Raises CorruptBatchError on a mismatch."""
-    if google_crc32c.value(bytes(batch[5:BROKER_BYTES])) != header.header_crc:
-        raise CorruptBatchError("header_crc does not match")
-    if google_crc32c.value(bytes(batch[BROKER_BYTES:])) != header.crc:
-        raise CorruptBatchError("crc does not match")
+    verify_header_crc(batch, header)
+    verify_crc(batch, header)
 
 
 def build_batch(
