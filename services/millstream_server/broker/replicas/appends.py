@@ -9,7 +9,6 @@ from msgspec import Struct
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.appends import IncomingBatch
-from millstream_server.storage.model.producers import Verdict
 
 AppendDone = Callable[["Append", ServiceError | None], None]
 _ACKS_ALL = (pb.ACKS_ALL, pb.ACKS_UNSPECIFIED)
@@ -41,8 +40,6 @@ class Append(Struct, eq=False):
     # True if every replica in the ISR must have the records.
     acks_all: bool = True
     appended_at_s: float = 0.0
-    # The verdicts for batches that are duplicates.
-    repeats: Sequence[Verdict] = ()
     # True if the first batch is a duplicate that is too old for its offset to be known.
     forgotten: bool = False
     # None if the records are duplicates that are too old for their offset to be known.

@@ -178,12 +178,11 @@ class Replica:
         if first.decision is Decision.DUPLICATE_HIT:
             append.base_offset = first.base_offset
             append.append_timestamp_ms = first.append_timestamp_ms or 0
-        append.repeats = [verdict for verdict in verdicts if verdict.last_offset is not None]
         append.forgotten = first.decision is Decision.DUPLICATE
         if append.forgotten:  # The duplicate is at an unknown offset below the log end.
             append.last_offset = self.state.end_offset - 1
         else:
-            append.last_offset = max((one.last_offset or 0 for one in append.repeats), default=0)
+            append.last_offset = max(verdict.last_offset or 0 for verdict in verdicts)
         return new
 
     def _sequence_error(self, verdict: Verdict, producer_id: int) -> ServiceError:
