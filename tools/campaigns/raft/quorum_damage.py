@@ -123,7 +123,12 @@ class VoterDamage:
             damages[node.name].change(node.folder / "data" / damages[node.name].file, chance)
             said_before[node.name] = node.log_path.stat().st_size
         self._quorum.restart(*damages)
-        started = [node for node in nodes if self._starts(node)]
+        # A voter can start, learn of its loss from the leader and exit, all between two probes.
+        started = [
+            node
+            for node in nodes
+            if self._starts(node) or _LOSS in _log_since(node, said_before[node.name])
+        ]
         outcomes = {
             node.name: Outcome(Fate.REFUSED, _sentence(node, said_before[node.name], _REFUSAL))
             for node in nodes
@@ -214,10 +219,14 @@ def _describe(node: NodePlan) -> controller.DescribeQuorumResponse | None:
         return answer
 
 
+def _log_since(node: NodePlan, position: int) -> str:
+    return node.log_path.read_bytes()[position:].decode(errors="replace")
+
+
 def _sentence(node: NodePlan, said_before: int, needed: str) -> str:
     """Return the log line that explains why a voter exited. Raises RuntimeError if there is
     none."""
-    said = node.log_path.read_bytes()[said_before:].decode(errors="replace")
+    said = _log_since(node, said_before)
     before, _, _ = said.partition(needed)
     sentence = next((line for line in said.splitlines() if needed in line), "")
     named = str(node.folder / "data") in sentence or needed == _LOSS
