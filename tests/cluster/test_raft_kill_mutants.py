@@ -27,7 +27,7 @@ async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None
 
 async def test_acknowledged_writes_that_no_disk_holds_are_found(tmp_path: Path) -> None:
     command = mutant_command(write_the_journal_late)
-    for seed in range(1, 4):
+    for seed in range(1, 7):
         campaign = Campaign(tmp_path / str(seed), seed=seed, command=command)
         # The first one gives the topics time to reach the disks.
         await campaign.run([VOTER] + [ALL] * 3, [])

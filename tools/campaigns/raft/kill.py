@@ -45,6 +45,7 @@ from tools.figures import integer, print_result, progress
 LEADER, VOTER, ALL, PAUSE, BRIEF = "leader", "voter", "all", "pause", "brief pause"
 _WEIGHTS = {LEADER: 65, VOTER: 10, ALL: 10, PAUSE: 8, BRIEF: 7}
 _ROUNDS_PER_GENERATION = 5
+_WRITES_MIN = 100
 _CLIENTS = 6
 # The process numbers, in the histories, of the clients that read everything at the end.
 _LAST_READERS = 1000
@@ -145,6 +146,9 @@ class Campaign:
         await self._until_probed(time.monotonic())
 
     async def _end_load(self) -> None:
+        # Otherwise a short campaign on a slow machine would check very few writes.
+        while self.record.acknowledged <= _WRITES_MIN and not self.record.wrong:
+            await self._until_probed(time.monotonic())
         self._stop.set()
         await asyncio.gather(*self._tasks)
 
