@@ -93,6 +93,14 @@ class VoterStatus(Struct, frozen=True):
     connected: bool
     #: Highest index known to be on its disk. Known only to the leader; 0 elsewhere.
     match_index: int
+    #: True if it has not responded for several seconds. The connection to a frozen process stays
+    #: open for much longer. Known only to the leader; False elsewhere.
+    silent: bool = False
+
+    @property
+    def is_up(self) -> bool:
+        """True if it is connected, and is not known to have stopped responding."""
+        return self.connected and not self.silent
 
 
 class ConsensusStatus(Struct, frozen=True):

@@ -40,6 +40,7 @@ from millstream_raft.raft_messages import (
 from millstream_raft.resignation import resignation_messages
 from millstream_raft.rules import ALL_RULES, Rule
 from millstream_raft.snapshot_file import Snapshot, SnapshotFile
+from millstream_raft.timeout_extension import TimeoutExtension
 from millstream_raft.vote import VoteFile
 
 
@@ -69,6 +70,10 @@ class _PySyncObjNode(syncobj.SyncObj):  # type: ignore[misc]
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:
         return None
 
+
+# A voter is silent once it has not responded to the leader for this long. That is about 60
+# heartbeats, and far longer than the delays on a busy machine. Elections do not depend on it.
+_SILENT_MS = 5_000
 
 #: Called once with the result of a proposal that was applied, or with None if another leader's
 #: entry replaced it. Never called if the node cannot determine the outcome of the proposal.
@@ -111,7 +116,10 @@ class RaftCore:
         self._filter = MessageFilter(rules)
         self._nodes = {voter: VoterNode(voter) for voter in voter_ids if voter != node_id}
         self._connected: set[int] = set()
+        # When each voter last sent a message or connected, but not before this node's election.
+        self._heard_ms = dict.fromkeys(self._nodes, clock.monotonic_ms())
         self._leader_seen_ms: int | None = None
+        self._extension = TimeoutExtension(config.election_timeout_min_ms)
         # The term in which this node resigned as the leader because it is stopping.
         self._left_term: int | None = None
         self._enter()
@@ -123,6 +131,7 @@ class RaftCore:
             began_ms = clock.monotonic_ms()
             self._node._SyncObj__loadDumpFile(clearJournal=False)
             self._fail_again()
+            # The time spent on loading the snapshot is not a silence of the leader.
             self._delay_election(clock.monotonic_ms() - began_ms)
 
     def _make_node(self) -> Any:
@@ -174,6 +183,9 @@ class RaftCore:
             return
         self._enter()
         self._votes.mark_seen(sender)
+        if not self.leads:  # followers send nothing to each other, and a vote may elect this node
+            self._heard_ms = dict.fromkeys(self._nodes, self._clock.monotonic_ms())
+        self._heard_ms[sender] = self._clock.monotonic_ms()
         match envelope.message:
             case EntriesLost(index):
                 if index > self.commit_index:  # otherwise the message is outdated
@@ -199,12 +211,15 @@ class RaftCore:
         """Record that messages can now be sent to a voter."""
         self._enter()
         self._connected.add(peer)
+        self._heard_ms[peer] = self._clock.monotonic_ms()
         self._node._SyncObj__transport._onNodeConnected(self._nodes[peer])
 
     def disconnected(self, peer: int) -> None:
         """Record that messages can no longer be sent to a voter."""
         self._enter()
         self._connected.discard(peer)
+        if peer == self.leader_id:  # load does not close a connection, so the leader may be dead
+            self._delay_election(-self._extension.cancel())
         self._node._SyncObj__transport._onNodeDisconnected(self._nodes[peer])
 
     def propose(self, content: bytes, done: ProposalDone) -> None:
@@ -294,6 +309,10 @@ class RaftCore:
         match = self._node._SyncObj__raftMatchIndex.get(self._nodes[peer], 0) if self.leads else 0
         return peer in self._connected, int(match)
 
+    def is_silent(self, peer: int) -> bool:
+        """True if this node leads, and a voter has not responded for several seconds."""
+        return self.leads and self._clock.monotonic_ms() - self._heard_ms[peer] > _SILENT_MS
+
     def due_ms(self) -> int | None:
         """Milliseconds until the next tick is due; None if there is no work until an event."""
         self._enter()
@@ -368,13 +387,13 @@ class RaftCore:
         self._fail_again()
         if from_leader:
             self._leader_seen_ms = self._clock.monotonic_ms()
-            self._delay_election(self._leader_seen_ms - began_ms)
+            # Loading a large snapshot may take as long as an election timeout. The leader's
+            # messages wait to be read during that time, but the library counts it as silence.
+            busy_ms = self._leader_seen_ms - began_ms
+            self._delay_election(busy_ms + self._extension.note_message(self.term, began_ms))
 
-    def _delay_election(self, busy_ms: int) -> None:
-        """Delay the next election by the time during which this voter could not read messages.
-        Loading a large snapshot may take as long as an election timeout. The leader's messages wait
-        to be read during that time, but the library counts it as silence."""
-        self._node._SyncObj__raftElectionDeadline += busy_ms / 1000
+    def _delay_election(self, delay_ms: int) -> None:
+        self._node._SyncObj__raftElectionDeadline += delay_ms / 1000
 
     def _view(self, node: VoterNode) -> NodeView:
         seen_ms = self._leader_seen_ms

@@ -184,7 +184,10 @@ class RaftDriver:
 
     def status(self) -> ConsensusStatus:
         """The quorum as this node sees it."""
-        voters = {peer: VoterStatus(peer, *self._core.peer(peer)) for peer in self._peer_ids}
+        voters = {
+            peer: VoterStatus(peer, *self._core.peer(peer), silent=self._core.is_silent(peer))
+            for peer in self._peer_ids
+        }
         last = self._snapshots.last
         return ConsensusStatus(
             node_id=self._core.node_id,

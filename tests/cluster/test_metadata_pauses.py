@@ -96,6 +96,21 @@ def test_a_broker_leaves_a_stopped_metadata_node_within_its_session(cluster: Loc
             assert nodes[one.node_id].epoch == epochs[one.node_id]
 
 
+def test_a_stopped_follower_is_reported_as_not_connected(cluster: LocalCluster) -> None:
+    def disconnected() -> list[int]:
+        return [node.node_id for node in admin.describe_quorum().nodes if not node.connected]
+
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        leader = agreed_leader(cluster)
+        stopped = next(node for node in cluster.plan.with_role("metadata") if node != leader)
+        go_on = stop(cluster, stopped)
+        try:
+            until(lambda: disconnected() == [stopped.node_id])
+        finally:
+            go_on()
+        until(lambda: not disconnected())
+
+
 def test_a_stopped_controller_holds_up_no_write(cluster: LocalCluster) -> None:
     times: list[float] = []
     # A machine that is busy may hold up one write, too.

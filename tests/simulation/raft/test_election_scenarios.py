@@ -172,3 +172,48 @@ def test_state_survives_the_restart_of_every_node_at_once():
     run(cluster, 3_000)
     (leader,) = leaders(cluster)
     assert not cluster.lost_on(leader)
+
+
+def silence(cluster: Cluster, leader: int, milliseconds: int) -> None:
+    """Let only the followers run."""
+    followers = [node for node in cluster.ids if node != leader]
+    cluster.step(followers, rounds=milliseconds // 20, wait_ms=20)
+
+
+@pytest.fixture
+def strained():
+    """A cluster and its leader, whose last heartbeat was late, but within the election timeout."""
+    cluster = timed_cluster()
+    run(cluster, 2_000)
+    (leader,) = leaders(cluster)
+    silence(cluster, leader, 220)
+    run(cluster, 200)
+    assert leaders(cluster) == [leader]
+    return cluster, leader
+
+
+def starts_an_election(cluster: Cluster, leader: int, silence_ms: int) -> bool:
+    term = cluster[leader].term
+    silence(cluster, leader, silence_ms)
+    return any(cluster[node].term > term for node in cluster.ids)
+
+
+def test_followers_wait_longer_for_a_leader_whose_heartbeats_are_late(strained):
+    assert not starts_an_election(*strained, silence_ms=700)
+
+
+def test_a_late_leader_that_stays_silent_is_replaced(strained):
+    assert starts_an_election(*strained, silence_ms=1_220)
+
+
+def test_followers_do_not_wait_longer_for_a_leader_whose_connections_closed(strained):
+    cluster, leader = strained
+    for node in set(cluster.ids) - {leader}:
+        cluster[node].disconnected(leader)
+    assert starts_an_election(cluster, leader, silence_ms=620)
+
+
+def test_the_usual_election_timeout_returns_when_heartbeats_are_on_time_again(strained):
+    cluster, leader = strained
+    run(cluster, 30_000)
+    assert starts_an_election(cluster, leader, silence_ms=620)

@@ -55,6 +55,7 @@ def functions_that_pickle() -> set[str]:
 
 @pytest.mark.parametrize("path", SHIPPED, ids=lambda path: "/".join(path.parts[-3:]))
 def test_no_released_package_can_unpickle_or_run_data(path: Path):
+    """PySyncObj unpickles the messages of its peers. This flaw has no CVE."""
     assert not UNSAFE & {name.split(".")[0] for name in imported(path)}
     calls = {
         node.func.id

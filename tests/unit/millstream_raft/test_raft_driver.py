@@ -196,6 +196,33 @@ async def test_connections_are_seen_in_the_status():
     assert connected == {2: False, 3: True}
 
 
+async def test_the_leader_reports_a_connected_voter_that_is_silent_for_several_seconds():
+    def down():
+        statuses = [driver.status() for driver in voters.drivers.values()]
+        return [peer for one in statuses for peer, each in one.voters.items() if not each.is_up]
+
+    voters = Voters(3)
+    voters.run(7_000)
+    frozen = min(set(voters.ids) - {voters.leader()})
+    voters.ids = tuple(set(voters.ids) - {frozen})
+    voters.run(4_000)
+    assert down() == []
+    voters.run(2_000)
+    assert down() == [frozen]
+    voters.ids += (frozen,)
+    voters.run(200)
+    assert down() == []
+
+
+async def test_a_new_leader_does_not_count_the_silence_before_its_election():
+    voters = Voters(3)
+    voters.run(7_000)
+    old = voters.leader()
+    voters.cut_off = {old}
+    voters.run(2_000)
+    assert not any(each.silent for each in voters.drivers[voters.leader()].status().voters.values())
+
+
 async def test_closing_ends_what_waits_and_syncs_the_journal():
     voters = Voters(3)
     voters.run(2_000)

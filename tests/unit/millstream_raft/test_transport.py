@@ -59,7 +59,7 @@ class Heard:
 class OnlyNodeThree(Callers):
     """Every caller has the certificate of node 3."""
 
-    def node_id(self, context) -> int:
+    def verified_node_id(self, context) -> int:
         return 3
 
 
