@@ -123,6 +123,10 @@ bench-small: setup ## Compare the cost of small requests with an earlier version
 bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS
 	@$(BIN)/python -m tools.benchmarks.search
 
+.PHONY: bench-security
+bench-security: setup ## Measure the cost of ACLs and quotas, the latency beside a client that exceeds its quota, and memory before a login: ONLY RECORDS REPEAT SECONDS
+	@$(BIN)/python -m tools.benchmarks.security
+
 .PHONY: bench-transport
 bench-transport: setup ## Measure the cost of a streamed message in grpcio and in Millstream's transport: REPEAT
 	@$(BIN)/python -m tools.benchmarks.transport
@@ -220,7 +224,7 @@ faults: setup ## Inject faults of every class into a real cluster, and check the
 	@$(BIN)/python -m tools.campaigns.faults
 
 .PHONY: fuzz
-fuzz: setup ## Fuzz the gRPC transport, the Kafka request parsers, the batch codecs and the query parser: MINUTES INPUT
+fuzz: setup ## Fuzz every parser that runs before a login, the gRPC transport, Kafka requests, batches and queries: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }

@@ -1,6 +1,7 @@
 """Makes the repository root importable (``tests.fakes``), and configures all tests."""
 
 import gc
+import logging
 import os
 import signal
 
@@ -50,3 +51,15 @@ def _forked_nodes():
         patch.setattr(process, "spawn", fork_or_spawn)
         yield
     launcher.close()
+
+
+@pytest.fixture(autouse=True)
+def _restored_loggers():
+    """A command that runs in the test's process configures the SDK's loggers. A handler that it
+    leaves behind would write to the closed stderr of that test."""
+    names = ("millstream", "millstream.reach", "millstream.offsets")
+    saved = [(one, one.level, one.handlers[:]) for one in map(logging.getLogger, names)]
+    yield
+    for logger, level, handlers in saved:
+        logger.setLevel(level)
+        logger.handlers[:] = handlers

@@ -25,6 +25,7 @@ TOP_LEVEL_FILES = {
     "README.md",
     "CONTRIBUTING.md",
     "CHANGELOG.md",
+    "SECURITY.md",
     "LICENSE",
     "buf.yaml",
     "conftest.py",

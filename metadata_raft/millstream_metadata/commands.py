@@ -27,6 +27,7 @@ from millstream_metadata.metadata_version import (
     NewerMetadataError,
     check_supported,
 )
+from millstream_metadata.security.records import changed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -154,7 +155,9 @@ def _open_session(builder: ImageBuilder, command: pb.OpenSession) -> None:
         raise ServiceError(Reason.THROTTLED, f"{SESSIONS_MAX} request sessions are open already")
     builder.number = builder.next_session_id
     builder.next_session_id += 1
-    builder.put_session(RequestSession(builder.number, used_version=builder.version))
+    builder.put_session(
+        RequestSession(builder.number, used_version=builder.version, owner=command.owner)
+    )
 
 
 def _expire_sessions(builder: ImageBuilder, command: pb.ExpireSessions) -> None:
@@ -168,6 +171,10 @@ def _change_reassignment_throttle(
     builder: ImageBuilder, command: pb.ChangeReassignmentThrottle
 ) -> None:
     builder.reassignment_bytes_per_s = command.bytes_per_s
+
+
+def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
+    builder.security = changed(builder.security, command)
 
 
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
@@ -194,6 +201,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "open_session": _open_session,
     "expire_sessions": _expire_sessions,
     "raise_metadata_version": _raise_metadata_version,
+    "change_security": _change_security,
 }
 
 

@@ -15,13 +15,18 @@ from millstream_metadata import (
     decide_reassignments,
     decide_topics,
 )
-from millstream_metadata.commands import REPLIES_WITHOUT_VERSION, answered
+from millstream_metadata.commands import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.decide_nodes import decide_unregistration
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+
+# These limits keep one principal from blocking the others, and all of them from blocking the nodes,
+# which need a session to revoke access.
+SESSIONS_PER_OWNER_MAX = SESSIONS_MAX // 2
+_OWNED_SESSIONS_MAX = SESSIONS_MAX - SESSIONS_MAX // 10
 
 
 def decide(
@@ -66,7 +71,15 @@ def _open_request_session(
 ) -> Decision:
     reply = pb.ExecuteResponse()
     reply.open_request_session.SetInParent()
-    return Decision(reply, (command_pb.MetadataCommand(open_session=command_pb.OpenSession()),))
+    command = command_pb.OpenSession(owner=getattr(body, "owner", ""))
+    if command.owner:
+        owned = sum(one.owner == command.owner for one in image.sessions.values())
+        if owned >= SESSIONS_PER_OWNER_MAX or len(image.sessions) >= _OWNED_SESSIONS_MAX:
+            raise ServiceError(
+                Reason.THROTTLED,
+                f"too many request sessions are open, and {command.owner} has {owned} of them",
+            )
+    return Decision(reply, (command_pb.MetadataCommand(open_session=command),))
 
 
 def _allocate_producer_id(
@@ -92,8 +105,16 @@ def _unregister_node(
     return Decision(reply, decide_unregistration(image, body.node_id))
 
 
+def _alter_security(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    command = command_pb.MetadataCommand(change_security=body.change)
+    return Decision(pb.ExecuteResponse(), (command,))
+
+
 _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] = {
     "open_request_session": _open_request_session,
+    "open_owned_session": _open_request_session,
     "create_topic": decide_topics.create_topic,
     "delete_topic": decide_topics.delete_topic,
     "create_partitions": decide_topics.create_partitions,
@@ -111,4 +132,5 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "alter_partitions": decide_in_sync.alter_partitions,
     "report_recovered_logs": decide_in_sync.report_recovered_logs,
     "report_damaged_logs": decide_in_sync.report_damaged_logs,
+    "alter_security": _alter_security,
 }

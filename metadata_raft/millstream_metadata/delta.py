@@ -51,6 +51,12 @@ class Delta(Struct, frozen=True):
     reset: bool = False
 
     @property
+    def security_changed(self) -> bool:
+        """True if a credential, an ACL or a quota changed."""
+        before, after = self.previous.security, self.image.security
+        return before is not after and before != after
+
+    @property
     def empty(self) -> bool:
         """True if nothing changed that nodes act on."""
         return not (
@@ -60,6 +66,7 @@ class Delta(Struct, frozen=True):
             or self.removed_topics
             or self.changed_shards
             or self.controller_changed
+            or self.security_changed
         )
 
 

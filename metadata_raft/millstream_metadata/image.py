@@ -16,6 +16,7 @@ from msgspec import Struct, field
 from msgspec.structs import astuple
 
 from millstream_metadata.metadata_version import FIRST_VERSION
+from millstream_metadata.security.state import SecurityState
 
 OFFSETS_TOPIC = "__consumer_offsets"
 FLUSH_FSYNC = "fsync"
@@ -283,6 +284,8 @@ class RequestSession(Struct, frozen=True):
     replies: tuple[tuple[int, bytes], ...] = ()
     # Version of the image when the session was last used.
     used_version: int = 0
+    # The principal that opened the session; empty if no ACLs applied to it.
+    owner: str = ""
 
     def reply(self, sequence: int) -> bytes | None:
         """The reply to a sequence; None if there is none yet, or it was dropped."""
@@ -315,6 +318,7 @@ class Image(Struct, frozen=True, dict=True):
     sessions: Mapping[int, RequestSession] = field(default_factory=dict)
     # Bytes per second that a leader sends to replicas that are being added; 0: no limit.
     reassignment_bytes_per_s: int = 0
+    security: SecurityState = field(default_factory=SecurityState)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

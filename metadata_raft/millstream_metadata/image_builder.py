@@ -44,6 +44,7 @@ class ImageBuilder:
         self.next_session_id = base.next_session_id
         self.reassignment_bytes_per_s = base.reassignment_bytes_per_s
         self.shards = base.shards
+        self.security = base.security
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -205,6 +206,7 @@ class ImageBuilder:
             topics=base.topics if self._topics is None else self._topics,
             topic_ids=base.topic_ids if self._topic_ids is None else self._topic_ids,
             shards=self.shards,
+            security=self.security,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )

@@ -25,6 +25,8 @@ from millstream_metadata.image import (
     shape_of,
 )
 from millstream_metadata.metadata_version import FIRST_VERSION, check_supported
+from millstream_metadata.security.records import changed, snapshot_of
+from millstream_metadata.security.state import SecurityState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 # Starts every snapshot above metadata version 1. Releases up to 0.2.0 do not check the version, so
@@ -61,6 +63,7 @@ def encode_image(image: Image) -> bytes:
         shards=[_shard_record(lease) for lease in image.shards],
         sessions=[_session_record(image.sessions[key]) for key in sorted(image.sessions)],
         reassignment_bytes_per_s=image.reassignment_bytes_per_s,
+        security=None if image.security == SecurityState() else snapshot_of(image.security),
     )
     pieces = [_MARKER if image.metadata_version > FIRST_VERSION else b"", head.SerializeToString()]
     for topic_id in sorted(image.topics):
@@ -92,6 +95,7 @@ def decode_image(data: bytes) -> Image:
         shards=tuple(_lease_of(number, record) for number, record in enumerate(snapshot.shards)),
         sessions={record.session_id: _session_of(record) for record in snapshot.sessions},
         reassignment_bytes_per_s=snapshot.reassignment_bytes_per_s,
+        security=changed(SecurityState(), snapshot.security),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")
@@ -320,6 +324,7 @@ def _session_record(session: RequestSession) -> pb.SessionRecord:
         session_id=session.session_id,
         forgotten_sequence=session.forgotten_sequence,
         used_version=session.used_version,
+        owner=session.owner,
         replies=[
             pb.ReplyRecord(sequence=sequence, reply=reply) for sequence, reply in session.replies
         ],
@@ -332,6 +337,7 @@ def _session_of(record: pb.SessionRecord) -> RequestSession:
         forgotten_sequence=record.forgotten_sequence,
         replies=tuple((reply.sequence, reply.reply) for reply in record.replies),
         used_version=record.used_version,
+        owner=record.owner,
     )
 
 

@@ -6,14 +6,18 @@ decreases. ``decide_version.py`` decides when the controller raises it.
 - Version 1 (releases 0.1.0 and 0.2.0) is the initial version.
 - Version 2 (release 0.3.0) adds ``RaiseMetadataVersion``, the supported version in
   ``RegisterNode``, and a marker that keeps older releases from reading snapshots and the Raft log.
+- Version 3 (release 0.3.0) adds credentials, ACLs and quotas, with the command ``ChangeSecurity``,
+  and the owner of a request session.
 """
 
 from collections.abc import Mapping
 
 #: A node that reports no version supports only this one.
 FIRST_VERSION = 1
+#: The version that stores credentials, ACLs, quotas and the owners of request sessions.
+SECURITY_VERSION = 3
 #: The highest version that this software supports.
-LATEST_VERSION = 2
+LATEST_VERSION = 3
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -40,6 +44,7 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "open_session": 1,
     "expire_sessions": 1,
     "raise_metadata_version": 2,
+    "change_security": SECURITY_VERSION,
 }
 
 
@@ -58,3 +63,8 @@ def check_supported(version: int) -> None:
     """Raise NewerMetadataError if this software does not support the version."""
     if version > LATEST_VERSION:
         raise NewerMetadataError(f"metadata version {version}")
+
+
+def highest_allowed(configured_max: int) -> int:
+    """Return the highest version of a node with this ``metadata.version.max``; 0 is no limit."""
+    return min(configured_max or LATEST_VERSION, LATEST_VERSION)

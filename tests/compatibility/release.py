@@ -19,6 +19,7 @@ from typing import Any
 
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
+from tests.compatibility.stored_security import store_security
 from tests.compatibility.surface import describe
 from tools.embedded_node import EmbeddedNode
 
@@ -64,6 +65,7 @@ def keep(name: str, working: Path) -> None:
     try:
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
+        store_security(node.address, stored)
         until_compacted(working / "data" / "log")
     finally:
         stopped = node.stop()

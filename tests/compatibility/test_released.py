@@ -18,6 +18,7 @@ from millstream import (
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, read_rest, read_topic
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
+from tests.compatibility.stored_security import check_security
 from tests.compatibility.surface import describe, missing
 from tools.embedded_node import EmbeddedNode
 
@@ -109,7 +110,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
     if killed:  # every log is then scanned from its recovery point
         (tmp_path / "node" / "data" / "log" / "clean-shutdown").unlink()
     stored = stored_by(name)
-    node = EmbeddedNode(tmp_path / "node", log_retention_ms=-1)
+    mode = "optional" if "security" in stored else "off"
+    node = EmbeddedNode(tmp_path / "node", log_retention_ms=-1, authentication_mode=mode)
     node.start()
     try:
         if polling := stored.get("polling"):  # first, before the member's session expires
@@ -137,6 +139,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             if row[1] >= commits.get((topic, row[0]), 0)
         ]
         assert read_rest(node.address, stored) == left
+        if security := stored.get("security"):
+            check_security(node.address, security)
         if classic := stored.get("classic"):
             assert assignment_of(node.kafka_bootstrap, classic) == classic["assignment"]
         with Producer(bootstrap_servers=node.address) as producer:

@@ -28,15 +28,23 @@ class Authority:
         self._authority.cert_pem.write_to_path(str(self.ca))
 
     def issue(
-        self, label: str, *names: str, expired: bool = False, days: int | None = None
+        self,
+        label: str,
+        *names: str,
+        expired: bool = False,
+        days: float | None = None,
+        subject: Mapping[str, Any] | None = None,
     ) -> tuple[Path, Path]:
-        """Issue a certificate and key for these names. It is long-lived unless ``days`` is set."""
+        """Issue a certificate and key for these names. It is long-lived unless ``days`` is set.
+        ``subject`` has arguments for trustme, such as ``common_name``."""
         dates: dict[str, Any] = {}
         if days is not None:
             dates = {"not_after": datetime.datetime.now(datetime.UTC) + datetime.timedelta(days)}
         if expired:
             dates = {"not_before": _PAST, "not_after": _PAST + datetime.timedelta(days=1)}
-        issued = self._authority.issue_cert(*(names or (f"{label}.example",)), **dates)
+        issued = self._authority.issue_cert(
+            *(names or (f"{label}.example",)), **dates, **(subject or {})
+        )
         certificate, key = self._folder / f"{label}.pem", self._folder / f"{label}.key"
         certificate.write_bytes(b"".join(pem.bytes() for pem in issued.cert_chain_pems))
         issued.private_key_pem.write_to_path(str(key))

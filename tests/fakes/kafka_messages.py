@@ -63,6 +63,8 @@ class RandomMessages:
                 value = choice(list(ErrorCode))
             case "uint16":
                 value = choice((0, 9092, 65535))
+            case "float64":
+                value = choice((-1.0, 0.0, 0.5, 1024.0, 1e300))
             case "bool":
                 value = choice((False, True))
             case "string":

@@ -19,8 +19,15 @@ from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
+from millstream_server.security.serving.servicer import SECURITY_SERVICE
 
-PUBLIC_SERVICES = (BROKER_SERVICE, GROUP_SERVICE, METADATA_SERVICE, SEARCH_SERVICE)
+PUBLIC_SERVICES = (
+    BROKER_SERVICE,
+    GROUP_SERVICE,
+    METADATA_SERVICE,
+    SEARCH_SERVICE,
+    SECURITY_SERVICE,
+)
 INTERNAL_SERVICES = (
     CONTROLLER_SERVICE,
     PARTITION_SEARCH_SERVICE,

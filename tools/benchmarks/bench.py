@@ -54,10 +54,13 @@ def broker_cpu(cluster: LocalCluster) -> float:
 class Bench:
     """Runs workloads against a cluster and collects the result rows."""
 
-    def __init__(self, cluster: LocalCluster, replicas: int) -> None:
+    def __init__(
+        self, cluster: LocalCluster, replicas: int, token_file: Path | None = None
+    ) -> None:
+        """Only the workloads of the Python SDK can use a ``token_file``."""
+        self._credentials: dict[str, Any] = {"token_file": str(token_file)} if token_file else {}
         self._cluster = cluster
         self._replicas = replicas
-        self._admin = Admin(bootstrap_servers=cluster.bootstrap_servers)
         # The traffic of the last produce run, which the next consume run reads.
         self._produced = Traffic()
         self._topic = ""
@@ -68,8 +71,9 @@ class Bench:
     def topic(self, name: str, mode: str) -> str:
         """Create a topic with one partition led by each broker, and wait until it is usable."""
         configs = {"flush.mode": mode}
-        self._admin.create_topics([NewTopic(name, PARTITIONS, self._replicas, configs)])
-        self._admin.wait_for_topics([name])
+        with Admin(bootstrap_servers=self._cluster.bootstrap_servers, **self._credentials) as admin:
+            admin.create_topics([NewTopic(name, PARTITIONS, self._replicas, configs)])
+            admin.wait_for_topics([name])
         return name
 
     def measure(
@@ -110,6 +114,7 @@ class Bench:
 
     def _run(self, workload: str, **parameters: Any) -> tuple[dict[str, Any], Traffic]:
         given = {**parameters, "topic": self._topic, "bootstrap": self._cluster.bootstrap_servers}
+        given |= self._credentials
         counted, before = traffic_of(self._cluster), broker_cpu(self._cluster)
         in_go = workload in COUNTERPARTS
         module = "raw_client" if workload in RAW else "client"

@@ -49,9 +49,16 @@ class Measured:
         self.cpu = time.process_time() - self._cpu
 
 
-def _producer_config(parameters: Parameters) -> dict[str, Any]:
+def _connection(parameters: Parameters) -> dict[str, Any]:
     return {
         "bootstrap_servers": parameters["bootstrap"],
+        "token_file": parameters.get("token_file"),
+    }
+
+
+def _producer_config(parameters: Parameters) -> dict[str, Any]:
+    return {
+        **_connection(parameters),
         "compression_type": parameters.get("codec", "none"),
         "linger_ms": 5,
         **parameters.get("producer", {}),
@@ -120,9 +127,7 @@ def produce_callbacks(parameters: Parameters) -> Row:
 async def consume_batches(parameters: Parameters) -> Row:
     """AsyncConsumer.getmany over the whole topic, an object per record."""
     wanted, size = parameters["records"], parameters["size"]
-    async with AsyncConsumer(
-        bootstrap_servers=parameters["bootstrap"], auto_offset_reset="earliest"
-    ) as consumer:
+    async with AsyncConsumer(**_connection(parameters), auto_offset_reset="earliest") as consumer:
         consumer.assign([TopicPartition(parameters["topic"], n) for n in range(3)])
         with Measured() as measured:
             got = 0
@@ -137,9 +142,7 @@ async def consume_batches(parameters: Parameters) -> Row:
 async def consume_iterate(parameters: Parameters) -> Row:
     """``async for`` over the whole topic."""
     wanted, size = parameters["records"], parameters["size"]
-    async with AsyncConsumer(
-        bootstrap_servers=parameters["bootstrap"], auto_offset_reset="earliest"
-    ) as consumer:
+    async with AsyncConsumer(**_connection(parameters), auto_offset_reset="earliest") as consumer:
         consumer.assign([TopicPartition(parameters["topic"], n) for n in range(3)])
         with Measured() as measured:
             got = 0
@@ -171,9 +174,7 @@ async def latency(parameters: Parameters) -> Row:
     config = {**_producer_config(parameters), "linger_ms": 0}
     async with (
         AsyncProducer(**config) as producer,
-        AsyncConsumer(
-            bootstrap_servers=parameters["bootstrap"], auto_offset_reset="latest"
-        ) as consumer,
+        AsyncConsumer(**_connection(parameters), auto_offset_reset="latest") as consumer,
     ):
         parts = [TopicPartition(topic, n) for n in range(3)]
         consumer.assign(parts)

@@ -47,9 +47,10 @@ _PADDING = b"." * 1_000
 class Load(threading.Thread):
     """A client that writes records at a fixed rate until it is stopped."""
 
-    def __init__(self, servers: str, per_second: int) -> None:
+    def __init__(self, servers: str, per_second: int, **options: Any) -> None:
+        """``options`` are passed to the producer."""
         super().__init__(daemon=True)
-        self._servers = servers
+        self._options = {"bootstrap_servers": servers, **options}
         self._pause_s = 1 / per_second
         self._stopping = threading.Event()
         self.acknowledged: set[int] = set()
@@ -60,7 +61,7 @@ class Load(threading.Thread):
     def run(self) -> None:
         """Write until stopped."""
         number = 0
-        with Producer(bootstrap_servers=self._servers, acks="all", linger_ms=0) as producer:
+        with Producer(acks="all", linger_ms=0, **self._options) as producer:
             while not self._stopping.is_set():
                 settle = partial(self._settle, number, time.monotonic())
                 value = b"%d %b" % (number, _PADDING)

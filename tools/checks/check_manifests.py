@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy"
 BASE = DEPLOY / "kubernetes" / "base"
 TLS_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "prod-3-tls"
+SECURE_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "prod-3-secure"
 KAFKA_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "kafka"
 SHIPPER = DEPLOY / "shippers" / "otel-collector"
 GRPC_PROBES = {
@@ -79,6 +80,9 @@ def check_kubernetes() -> None:
     overlay = rendered(TLS_OVERLAY)
     if overlay is not None:
         check_objects(overlay, ADMIN_PROBES)
+    secure = rendered(SECURE_OVERLAY)
+    if secure is not None:
+        check_objects(secure, ADMIN_PROBES, secured=True)
     kafka = rendered(KAFKA_OVERLAY)
     if kafka is not None:
         check_objects(kafka, GRPC_PROBES)
@@ -135,7 +139,9 @@ def check_schemas(objects: list[dict[str, Any]]) -> None:
                 raise CheckError(f"{name} under Kubernetes {version}: {error}") from None
 
 
-def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None:
+def check_objects(
+    objects: list[dict[str, Any]], probes: dict[str, Any], *, secured: bool = False
+) -> None:
     check_schemas(objects)
     workloads = [item for item in objects if item["kind"] == "StatefulSet"]
     policies = {one["metadata"]["name"]: one["spec"]["podManagementPolicy"] for one in workloads}
@@ -143,12 +149,13 @@ def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None
         raise CheckError(f"the workloads must be {POD_MANAGEMENT}, not {policies}")
     for workload in workloads:
         check_probes(workload, probes)
-    check_pods(objects)
+    check_pods(objects, secured=secured)
 
 
-def check_pods(objects: list[dict[str, Any]]) -> None:
+def check_pods(objects: list[dict[str, Any]], *, secured: bool) -> None:
     """Check that every container has a valid configuration, has the files that it refers to, sees
-    only its own role's private keys, and has enough time to shut down gracefully."""
+    only its own role's private keys, and has enough time to shut down gracefully. If the cluster
+    is ``secured``, every node must require credentials and enforce ACLs."""
     manifests = read_manifests(objects)
     links = service_links([("millstream", "10.96.0.10", [("grpc", 9092)])])
     for workload in manifests.sets:
@@ -162,20 +169,28 @@ def check_pods(objects: list[dict[str, Any]]) -> None:
                     links=links,
                 ):
                     config = load_config(None, container.environment, {}).config
-                    check_tls_files(pod, container, config)
+                    check_secret_files(pod, container, config)
+            modes = config.authentication_mode, config.authorization_mode
+            if secured and modes != ("required", "enforce"):
+                raise CheckError(f"{pod.name}: the security modes are {modes}")
             if pod.grace_s * 1000 < config.shutdown_timeout_ms + STOP_MARGIN_MS:
                 raise CheckError(
                     f"{pod.name}: the grace period is too short for shutdown.timeout.ms"
                 )
 
 
-def check_tls_files(pod: Pod, container: Container, config: NodeConfig) -> None:
+def check_secret_files(pod: Pod, container: Container, config: NodeConfig) -> None:
     mounted = {
         f"{mount.path}/{item['path']}"
         for mount in container.mounts
         for item in pod.volumes[mount.volume].get("secret", {}).get("items", ())
     }
-    named = {config.tls_certificate_file, config.tls_key_file, config.tls_ca_file} - {""}
+    named = {
+        config.tls_certificate_file,
+        config.tls_key_file,
+        config.tls_ca_file,
+        config.admin_token_file,
+    } - {""}
     if not named <= mounted:
         raise CheckError(f"{pod.name}/{container.name}: not mounted: {sorted(named - mounted)}")
     workload = pod.name.rpartition("-")[0]

@@ -395,6 +395,12 @@ def option_type(one: Any) -> str:
         return "str | Sequence[str]"
     if one.name == "acks":
         return "int | str"
+    if one.name == "token_callback":
+        return "Callable[[], Any] | None"
+    if one.name == "token_file":
+        return "str | PathLike[str] | None"
+    if one.metadata.get("credential"):
+        return "str | None"
     if one.metadata["callable"]:
         return "Callable[[Any], Any] | None"
     kind = bool if one.default is None else type(one.default)
@@ -419,6 +425,7 @@ def options() -> str:
     return '''"""The keywords of the clients, for editors and type checkers. Written by ``make reference``."""
 
 from collections.abc import Callable, Sequence
+from os import PathLike
 from typing import Any, TypedDict
 
 

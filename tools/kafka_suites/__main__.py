@@ -23,8 +23,17 @@ from tools.benchmarks.peers.install import NotInstalledError
 from tools.figures import print_result, progress
 from tools.kafka_suites import python_clients
 from tools.kafka_suites.franz_go import FranzGo
+from tools.kafka_suites.security.franz_go_logins import FranzGoLogins
+from tools.kafka_suites.security.java_tools import JavaTools
+from tools.kafka_suites.security.kafka_go import KafkaGo
 
-SUITES = {**python_clients.SUITES, "franz-go": FranzGo()}
+SUITES = {
+    **python_clients.SUITES,
+    "franz-go": FranzGo(),
+    "franz-go-logins": FranzGoLogins(),
+    "kafka-go": KafkaGo(),
+    "java-tools": JavaTools(),
+}
 
 
 def main() -> int:

@@ -17,7 +17,7 @@ from tests.kafka.single_node import single_node
 from tools.benchmarks.peers.install import program, run
 from tools.figures import progress
 
-_MODULE = "github.com/twmb/franz-go"
+MODULE = "github.com/twmb/franz-go"
 _PACKAGE = "pkg/kgo"
 # The environment may override these. franz-go's own default is 500,000 records.
 _DEFAULTS = {"KGO_TEST_RECORDS": "2000", "KGO_LOG_LEVEL": "none"}
@@ -35,7 +35,7 @@ class FranzGo:
     def run(self, programs, folder):
         """Run the tests, and return the count of each outcome and an exit code. Raises
         NotInstalledError."""
-        source = _download(self.version)
+        source = download(MODULE, self.version)
         tests = broker_tests(path.read_text() for path in (source / _PACKAGE).glob("*_test.go"))
         listed = _listed()
         if unknown := listed.keys() - tests:
@@ -69,8 +69,9 @@ class FranzGo:
         return {**counts, "exit_code": int("failed" in counts)}
 
 
-def _download(version):
-    said = run([program("go"), "mod", "download", "-json", f"{_MODULE}@v{version}"])
+def download(module, version):
+    """Return the folder of a Go module in the module cache. Raises NotInstalledError."""
+    said = run([program("go"), "mod", "download", "-json", f"{module}@v{version}"])
     return Path(json.loads(said[said.index("{") :])["Dir"])
 
 

@@ -19,6 +19,16 @@ from millstream._errors import *  # noqa: F403 - exactly the errors of its __all
 
 if TYPE_CHECKING:
     from millstream._admin.async_admin import AsyncAdmin
+    from millstream._admin.security_types import (
+        AccessDecision,
+        Acl,
+        AclFilter,
+        CallerInfo,
+        CreatedToken,
+        QuotaEntity,
+        TokenInfo,
+        UserInfo,
+    )
     from millstream._admin.sync_admin import Admin
     from millstream._admin.types import (
         BrokerInfo,
@@ -90,6 +100,16 @@ _MODULES = {
         "QuorumNodeInfo",
         "ReassignmentInfo",
     ),
+    "_admin.security_types": (
+        "AccessDecision",
+        "Acl",
+        "AclFilter",
+        "CallerInfo",
+        "CreatedToken",
+        "QuotaEntity",
+        "TokenInfo",
+        "UserInfo",
+    ),
     "_admin.async_admin": ("AsyncAdmin",),
     "_consumer.async_consumer": ("AsyncConsumer",),
     "_producer.async_producer": ("AsyncProducer",),
@@ -122,6 +142,9 @@ _MODULES = {
 _MODULE_OF = {name: module for module, names in _MODULES.items() for name in names}
 
 __all__ = [
+    "AccessDecision",
+    "Acl",
+    "AclFilter",
     "Admin",
     "AdminConfig",
     "AsyncAdmin",
@@ -131,6 +154,7 @@ __all__ = [
     "AsyncReceipts",
     "AsyncSearch",
     "BrokerInfo",
+    "CallerInfo",
     "ClusterDescription",
     "ConfigValue",
     "Consumer",
@@ -138,6 +162,7 @@ __all__ = [
     "ConsumerConfig",
     "ConsumerRecord",
     "CoreFields",
+    "CreatedToken",
     "DeliveryCallback",
     "Durability",
     "GroupChange",
@@ -159,6 +184,7 @@ __all__ = [
     "ProducerConfig",
     "QuorumDescription",
     "QuorumNodeInfo",
+    "QuotaEntity",
     "ReassignmentInfo",
     "RebalanceListener",
     "Receipt",
@@ -170,8 +196,10 @@ __all__ = [
     "SearchHit",
     "SearchPage",
     "SearchProgress",
+    "TokenInfo",
     "TopicInfo",
     "TopicPartition",
+    "UserInfo",
     "__version__",
     "async_search",
     "async_search_counts",

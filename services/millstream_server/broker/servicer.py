@@ -93,12 +93,12 @@ class BrokerServicer:
     async def produce(self, stream: Stream, caller: Caller) -> None:
         """Append the batches that a producer sends."""
         with self._open_stream("produce"):
-            await ProduceStream(self._appender, stream, from_node=caller.from_node).run()
+            await ProduceStream(self._appender, stream, caller).run()
 
     async def fetch(self, stream: Stream, caller: Caller) -> None:
         """Push batches to a consumer."""
         with self._open_stream("fetch"):
-            await FetchStream(self._replicas, stream).run()
+            await FetchStream(self._replicas, stream, caller.access, caller.account).run()
 
     async def subscribe(
         self, request: pb.SubscribeRequest, caller: Caller
@@ -141,7 +141,7 @@ class BrokerServicer:
         self, request: pb.DescribeLogDirsRequest, caller: Caller
     ) -> pb.DescribeLogDirsResponse:
         """Return the disk usage of this broker's replicas."""
-        return await describe_log_dirs(self._replicas, self._path, request)
+        return await describe_log_dirs(self._replicas, self._path, request, caller.access)
 
     @contextmanager
     def _open_stream(self, api: str) -> Iterator[None]:
@@ -175,7 +175,8 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
 def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
-    return [ANY_TOPIC] if any(map(is_pattern, request.topics)) else topics(request.topics)
+    named = topics(one for one in request.topics if not is_pattern(one))
+    return [*named, ANY_TOPIC] if any(map(is_pattern, request.topics)) else named
 
 
 def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str, Any]:
@@ -196,12 +197,14 @@ BROKER_SERVICE = Service(
         Operation.WRITE,
         _produced_topics,
         parse=parse_produce_request,
+        denies_entries=True,
     ),
     Row(
         "Fetch",
         BrokerServicer.fetch,
         Operation.READ,
         lambda request: topics(one.topic_id for one in request.positions),
+        denies_entries=True,
     ),
     Row("Publish", BrokerServicer.publish, Operation.WRITE, _one_topic, api="publish"),
     Row("Subscribe", BrokerServicer.subscribe, Operation.READ, _one_topic, api="subscribe"),

@@ -17,14 +17,22 @@ from millstream_server.cluster.public_messages import (
     node_messages,
     topic_message,
 )
+from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 
 
 class ClusterWatch:
     """Pending changes of one client that watches all topics, or some by name."""
 
     def __init__(
-        self, names: Iterable[str], *, all_topics: bool, voters: Sequence[tuple[int, str]]
+        self,
+        names: Iterable[str],
+        *,
+        all_topics: bool,
+        voters: Sequence[tuple[int, str]],
+        access: Access = UNRESTRICTED,
     ) -> None:
+        """A topic that ``access`` does not permit is treated as missing."""
+        self._access = access
         self._names = frozenset(names)
         self._all_topics = all_topics
         self._voters = dict(voters)
@@ -55,7 +63,7 @@ class ClusterWatch:
                 topic_message(topic, with_isr=False)
                 for topic in sorted(topics, key=lambda one: one.name)
             ],
-            missing_topics=sorted(self._names - image.topic_ids.keys()),
+            missing_topics=sorted(self._names - {topic.name for topic in topics}),
         )
 
     def note(self, delta: Delta) -> bool:
@@ -102,7 +110,8 @@ class ClusterWatch:
         return response
 
     def _wants(self, topic: TopicState) -> bool:
-        return self._all_topics or topic.name in self._names
+        is_watched = self._all_topics or topic.name in self._names
+        return is_watched and self._access.permits(TOPIC, topic.name)
 
 
 def in_parts(

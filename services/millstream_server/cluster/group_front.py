@@ -32,6 +32,7 @@ from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
+    Access,
     Operation,
     Resource,
     Resources,
@@ -66,7 +67,7 @@ class LocalCoordinator(Protocol):
     def serves(self, group_id: str) -> bool:
         """True if the group's shard is loaded here."""
 
-    async def answer(self, method: str, request: Any) -> Message:
+    async def answer(self, method: str, request: Any, access: Access) -> Message:
         """Serve a unary call. Raises ServiceError."""
 
     async def session(self, first: Any, caller: Caller, stream: Stream) -> None:
@@ -122,7 +123,7 @@ class GroupFront:
         if not image.shards:
             image = await self._plane.read_barrier()
         if caller.direct:
-            return await self._own_coordinator().answer(method, request)
+            return await self._own_coordinator().answer(method, request, caller.access)
         if method == "ListGroups":
             return await self._list_groups(request, caller)
         check_group_id(request.group_id)
@@ -134,7 +135,7 @@ class GroupFront:
 
         async def ask(owner: NodeState | None) -> Any:
             if owner is None:
-                return await self._own_coordinator().answer(method, request)
+                return await self._own_coordinator().answer(method, request, caller.access)
             answer = await self._forward(owner, method, request, caller)
             if not answer and method == "ResetOffsets" and request.HasField("to"):
                 # A coordinator whose version does not know `to` finds nothing to reset.
@@ -176,7 +177,9 @@ class GroupFront:
 
         async def ask(node: NodeState) -> pb.ListGroupsResponse:
             if node.node_id == self._node_id:
-                own: Any = await self._own_coordinator().answer("ListGroups", request)
+                own: Any = await self._own_coordinator().answer(
+                    "ListGroups", request, caller.access
+                )
                 return own  # type: ignore[no-any-return]
             answer = await self._forward(node, "ListGroups", request, caller)
             return pb.ListGroupsResponse.FromString(answer)
@@ -320,8 +323,8 @@ def _unary(
     return Row(method, partial(GroupFront.answer, method=method), operation, resources, audit)
 
 
-def _topics_of(entries: Iterable[Any]) -> list[Resource]:
-    return topics(one.topic_id or one.topic for one in entries)
+def _topics_of(entries: Iterable[Any], operation: Operation | None = None) -> list[Resource]:
+    return topics((one.topic_id or one.topic for one in entries), operation)
 
 
 def _session_resources(request: pb.SessionRequest) -> list[Resource]:
@@ -380,7 +383,7 @@ GROUP_SERVICE = Service(
     _unary(
         "DeleteOffsets",
         Operation.DELETE,
-        lambda request: one_group(request) + _topics_of(request.partitions),
+        lambda request: one_group(request) + _topics_of(request.partitions, Operation.READ),
         Audit(ResourceType.GROUP, _deleted_offsets),
     ),
     _unary("ListGroups", Operation.DESCRIBE, always(ANY_GROUP)),

@@ -6,7 +6,10 @@ from typing import Any
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata import topic_config
+from millstream_metadata.decide import request_id_of
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import SECURITY_VERSION
+from millstream_metadata.security.principals import principal_text
 from millstream_metadata.stored_configs import as_set
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -67,7 +70,7 @@ class MetadataServicer:
         self, request: public.WatchClusterRequest, caller: Caller
     ) -> AsyncIterator[public.WatchClusterResponse]:
         """Yield the state of the cluster, and then each change of it."""
-        async for response in self._watches.watch(request):
+        async for response in self._watches.watch(request, caller.access):
             yield response
 
     async def describe_cluster(
@@ -89,7 +92,7 @@ class MetadataServicer:
     ) -> public.ListTopicsResponse:
         """Return one page of the topics."""
         image = await self._read(request.consistency, caller)
-        return topic_page(image, request)
+        return topic_page(image, request, caller.access)
 
     async def describe_topics(
         self, request: public.DescribeTopicsRequest, caller: Caller
@@ -119,6 +122,8 @@ class MetadataServicer:
     ) -> public.OpenRequestSessionResponse:
         """Open a session that makes retried writes idempotent."""
         write = pb.ExecuteRequest(open_request_session=request)
+        if owner := self._session_owner(caller):
+            write = pb.ExecuteRequest(open_owned_session=pb.OpenOwnedSession(owner=owner))
         return (await self._write(write, caller)).open_request_session
 
     async def create_topic(
@@ -215,7 +220,7 @@ class MetadataServicer:
     ) -> public.ListPartitionReassignmentsResponse:
         """Return the reassignments in progress."""
         image = await self._read(request.consistency, caller)
-        return replica_listing.reassignments(image, request)
+        return replica_listing.reassignments(image, request, caller.access)
 
     async def decommission_broker(
         self, request: public.DecommissionBrokerRequest, caller: Caller
@@ -246,7 +251,28 @@ class MetadataServicer:
 
     async def _write(self, request: pb.ExecuteRequest, caller: Caller) -> pb.ExecuteResponse:
         self._check_in_touch()
+        await self._check_session(request, caller)
         return await self._plane.execute(request, timeout_ms=self._left_ms(caller), caller=caller)
+
+    def _session_owner(self, caller: Caller) -> str:
+        """Return the principal that must own the caller's request sessions, if ACLs apply to it."""
+        has_owners = self._plane.image.metadata_version >= SECURITY_VERSION
+        return principal_text(caller.principal) if has_owners and caller.access.restricted else ""
+
+    async def _check_session(self, request: pb.ExecuteRequest, caller: Caller) -> None:
+        """Session ids are easy to guess. With the session of another principal, a client could read
+        that principal's responses, or make its next write a duplicate."""
+        owner, request_id = self._session_owner(caller), request_id_of(request)
+        if not (owner and caller.access.enforced) or request_id is None:
+            return
+        if request_id.session_id not in self._plane.image.sessions:
+            await self._plane.read_barrier(timeout_ms=self._left_ms(caller))
+        session = self._plane.image.sessions.get(request_id.session_id)
+        if session is None or session.owner != owner:
+            raise ServiceError(
+                Reason.UNKNOWN_SESSION,
+                f"request session {request_id.session_id} is unknown or expired",
+            )
 
     def _check_in_touch(self) -> None:
         """Fail immediately instead of after a timeout: another node may have contact with the
@@ -273,6 +299,11 @@ class MetadataServicer:
 
 def _watched_topics(request: public.WatchClusterRequest) -> list[Resource]:
     return [ANY_TOPIC] if request.all_topics else topics(request.topics)
+
+
+def _described_cluster(request: public.DescribeClusterRequest) -> list[Resource]:
+    """Every client needs the addresses of the nodes."""
+    return [CLUSTER] if request.include_loads else []
 
 
 def _topic_by_id(request: Any) -> list[Resource]:
@@ -335,8 +366,16 @@ def _decommissioned(request: public.DecommissionBrokerRequest, names: Names) -> 
 
 METADATA_SERVICE = Service(
     public.DESCRIPTOR.services_by_name["MetadataService"],
-    Row("WatchCluster", MetadataServicer.watch_cluster, Operation.DESCRIBE, _watched_topics),
-    Row("DescribeCluster", MetadataServicer.describe_cluster, Operation.DESCRIBE, always(CLUSTER)),
+    Row(
+        "WatchCluster",
+        MetadataServicer.watch_cluster,
+        Operation.DESCRIBE,
+        _watched_topics,
+        denies_entries=True,
+    ),
+    Row(
+        "DescribeCluster", MetadataServicer.describe_cluster, Operation.DESCRIBE, _described_cluster
+    ),
     Row("ListTopics", MetadataServicer.list_topics, Operation.DESCRIBE, always(ANY_TOPIC)),
     Row(
         "DescribeTopics",

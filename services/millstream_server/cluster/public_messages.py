@@ -7,6 +7,7 @@ from millstream_metadata.image import Image, NodeState, PartitionState, TopicSta
 from millstream_metadata.stored_configs import as_set
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.runtime.network.addresses import split_address
+from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 
 # Largest size of one response; larger ones are split. gRPC libraries accept 4 MiB by default.
 MESSAGE_BYTES = 2 * 1024 * 1024
@@ -96,7 +97,10 @@ def topic_message(topic: TopicState, *, with_isr: bool = True) -> public.Topic:
 
 
 def topic_page(
-    image: Image, request: public.ListTopicsRequest, bytes_max: int = MESSAGE_BYTES
+    image: Image,
+    request: public.ListTopicsRequest,
+    access: Access = UNRESTRICTED,
+    bytes_max: int = MESSAGE_BYTES,
 ) -> public.ListTopicsResponse:
     """One page of topics by name, limited by the requested number and by size. A page token is the
     last name of the previous page."""
@@ -106,6 +110,7 @@ def topic_page(
         for name, topic_id in image.topic_ids.items()
         if name > request.page_token
         and (request.include_internal or not image.topics[topic_id].internal)
+        and access.permits(TOPIC, name)
     )
     response = public.ListTopicsResponse(version=image.version)
     left_bytes = bytes_max

@@ -8,6 +8,7 @@ from itertools import islice
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, PartitionState, TopicState
+from millstream_server.runtime.rpc.access import TOPIC, Access
 
 _PAGE_SIZE_DEFAULT = 1_000
 _PAGE_SIZE_MAX = 10_000
@@ -39,7 +40,7 @@ def broker_loads(image: Image) -> list[public.BrokerLoad]:
 
 
 def reassignments(
-    image: Image, request: public.ListPartitionReassignmentsRequest
+    image: Image, request: public.ListPartitionReassignmentsRequest, access: Access
 ) -> public.ListPartitionReassignmentsResponse:
     """One page of the partitions that are being moved, by topic name and partition number. A page
     token is "number:topic" of the last partition of the previous page."""
@@ -49,7 +50,7 @@ def reassignments(
         for topic in image.topics.values()
         if not wanted or topic.topic_id in wanted
         for partition in topic.partitions
-        if partition.reassignment is not None
+        if partition.reassignment is not None and access.permits(TOPIC, topic.name)
     ]
     moving.sort(key=lambda one: one[:2])
     number, _, name = request.page_token.partition(":")

@@ -6,6 +6,7 @@ from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.rpc.access import Operation, topics
 from millstream_server.runtime.rpc.callers import Caller
 
 # Topics, each by its name or its id, with the numbers of some of their partitions.
@@ -45,7 +46,20 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
 
 async def auto_create(plane: MetadataPlane, name: str, caller: Caller) -> Image:
     """Create a topic with the cluster's defaults unless it exists, and return an image with it.
-    Raises ServiceError: UNKNOWN_TOPIC if auto.create.topics.enable is off."""
+    Raises ServiceError: UNKNOWN_TOPIC if auto.create.topics.enable is off, or if the caller may not
+    create the topic."""
+    try:
+        await caller.access.check(topics([name], Operation.CREATE))
+    except ServiceError as denial:
+        message = f"topic {name!r} does not exist, and {denial.message}"
+        raise ServiceError(Reason.UNKNOWN_TOPIC, message, {"topic": name}) from None
+    return await create_with_defaults(plane, name, caller)
+
+
+async def create_with_defaults(
+    plane: MetadataPlane, name: str, caller: Caller, timeout_ms: int | None = None
+) -> Image:
+    """Do the work of ``auto_create`` for a caller whose permission has been checked."""
     create = pb.ExecuteRequest(auto_create_topic=pb.AutoCreateTopic(name=name))
-    response = await plane.execute(create, caller=caller)
-    return await plane.wait_for_version(response.version)
+    response = await plane.execute(create, timeout_ms=timeout_ms, caller=caller)
+    return await plane.wait_for_version(response.version, timeout_ms=timeout_ms)

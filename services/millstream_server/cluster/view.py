@@ -3,6 +3,7 @@
 import asyncio
 import random
 from collections.abc import Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 import structlog
@@ -18,6 +19,7 @@ from millstream_server.cluster.image_follower import ImageFollower
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration, Subscriber, Unsubscribe
 from millstream_server.cluster.node_session import NodeSessionClient
+from millstream_server.cluster.partition_quota import within_quota
 from millstream_server.cluster.request_sessions import RequestSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
@@ -117,7 +119,10 @@ class ClusterView:
         caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
         """See ``MetadataPlane``."""
-        return await self._requests.execute(request, self._timeout_ms(timeout_ms), caller)
+        execute = partial(self._requests.execute, request, self._timeout_ms(timeout_ms), caller)
+        if caller is None or not caller.account.limited:
+            return await execute()
+        return await within_quota(request, caller, self.image, execute, self.wait_for_version)
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:
         """See ``MetadataPlane``."""

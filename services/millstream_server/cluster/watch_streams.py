@@ -10,6 +10,7 @@ from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.history import History
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.rpc.access import Access
 
 _CHECK_INTERVAL_S = 0.5
 # A client that accepts stale metadata keeps its stream for this many checks while the quorum is
@@ -32,7 +33,7 @@ class WatchStreams:
         self._timer: asyncio.TimerHandle | None = None
 
     async def watch(
-        self, request: public.WatchClusterRequest
+        self, request: public.WatchClusterRequest, access: Access
     ) -> AsyncIterator[public.WatchClusterResponse]:
         """Yields everything watched, then its changes. Raises ServiceError."""
         if len(request.topics) > self._config.watch_topics_max:
@@ -48,7 +49,9 @@ class WatchStreams:
             seen = History.decode(request.history) if request.history else None
         except ValueError as error:
             raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
-        watch = ClusterWatch(request.topics, all_topics=request.all_topics, voters=self._voters)
+        watch = ClusterWatch(
+            request.topics, all_topics=request.all_topics, voters=self._voters, access=access
+        )
         changed = asyncio.Event()
 
         def note(delta: Delta) -> None:

@@ -9,7 +9,10 @@ from millstream_server.kafka.admin.routes import admin_routes
 from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
+from millstream_server.kafka.security.routes import security_routes
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
+from millstream_server.security.serving.guard import Guard
+from millstream_server.security.serving.servicer import SecurityServicer
 
 
 def node_routes(
@@ -19,12 +22,18 @@ def node_routes(
     broker: BrokerApp | None,
     coordinator: CoordinatorApp | None,
     *,
+    guard: Guard | None = None,
+    security: SecurityServicer | None = None,
     probe: ReconnectProbe | None = None,
 ) -> list[DirectRoute]:
     """The same on every node, whichever of the two roles it has."""
     dead_nodes = DeadNodes(node_id, probe or TcpReconnectProbe())
     return [
         *partition_routes(broker),
-        *map(by_tasks, admin_routes(plane, config, node_id, dead_nodes, broker)),
+        *map(
+            by_tasks,
+            admin_routes(plane, config, node_id, dead_nodes, broker, guard=guard),
+        ),
+        *map(by_tasks, security_routes(guard, security)),
         *map(by_tasks, group_routes(plane, dead_nodes, coordinator)),
     ]

@@ -32,7 +32,7 @@ class NodeCollector(Collector):
         up = GaugeMetricFamily(
             "millstream_node_up",
             "1 if the node is up. 0 for a fenced broker or coordinator, and for a metadata "
-            "node that is not connected to the controller. Only the active controller "
+            "node that does not respond to the controller. Only the active controller "
             "reports it.",
             # Not "role": scrape configurations set a target label of that name.
             labels=["node_id", "node_role"],
@@ -46,7 +46,7 @@ class NodeCollector(Collector):
         status = self._status()
         yield status.node_id, "metadata", True
         for voter in status.voters.values():
-            yield voter.node_id, "metadata", voter.connected
+            yield voter.node_id, "metadata", voter.is_up
         for node in self._image().nodes.values():
             for role in sorted(node.roles - {"metadata"}):
                 yield node.node_id, role, not node.fenced

@@ -116,7 +116,7 @@ class ControllerServicer:
         for node_id, address in sorted(self._config.voters):
             node = quorum.nodes.add(node_id=node_id, address=address)
             voter = status.voters.get(node_id)
-            node.connected = node_id == status.node_id or (voter is not None and voter.connected)
+            node.connected = node_id == status.node_id or (voter is not None and voter.is_up)
             if node_id == status.node_id:
                 node.last_index = status.last_index
             elif voter is not None and status.is_leader:

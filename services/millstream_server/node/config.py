@@ -7,6 +7,7 @@ show --effective``. The model is frozen; each service gets the part that it need
 
 from collections.abc import Mapping
 from typing import Any, Literal
+from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
@@ -18,7 +19,9 @@ from millstream_server.runtime.network.addresses import (
     join_address,
     split_address,
 )
+from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
 from millstream_server.runtime.web.cors import checked_origin
+from millstream_server.security.config import AuthenticationMode, AuthorizationMode
 
 Role = Literal["broker", "metadata", "coordinator"]
 FlushMode = Literal["fsync", "page_cache"]
@@ -27,6 +30,18 @@ _BROKER_DEFAULTS = BrokerConfig()
 
 def _key(name: str, default: Any, description: str, **limits: Any) -> Any:
     return Field(default, alias=name, description=description, **limits)
+
+
+def _is_jwks_url(text: str) -> bool:
+    if not (text.isascii() and text.isprintable()) or " " in text:
+        return False
+    try:
+        url = urlsplit(text)
+        if not url.hostname or url.port == 0 or "@" in url.netloc:
+            return False
+    except ValueError:
+        return False
+    return url.scheme == "https" or (url.scheme == "http" and is_loopback(url.hostname))
 
 
 class NodeConfig(BaseModel):
@@ -88,12 +103,80 @@ class NodeConfig(BaseModel):
         "TLS, so it always needs this setting on such an address. The gRPC and Kafka ports "
         "need it if TLS is off, and anyone who can reach them can then read and write.",
     )
+    plaintext_credentials_allow: bool = _key(
+        "plaintext.credentials.allow",
+        False,
+        "Accept passwords and tokens without TLS from clients on other hosts. Anyone who can read "
+        "the traffic can then steal them.",
+    )
+    authentication_mode: AuthenticationMode = _key(
+        "authentication.mode",
+        "off",
+        "off: passwords and tokens are not checked. optional: they are checked, and a client "
+        "without credentials is User:ANONYMOUS. required: every client needs credentials.",
+    )
+    authorization_mode: AuthorizationMode = _key(
+        "authorization.mode",
+        "off",
+        "off: every client may do everything. audit: the node logs the operations that the ACLs "
+        "deny, but allows them. enforce: the node allows only the operations that the ACLs allow.",
+    )
+    super_users: tuple[str, ...] = _key(
+        "super.users",
+        (),
+        "The principals to which ACLs do not apply, each as User:NAME, separated by semicolons.",
+    )
+    admin_token_file: str = _key(
+        "admin.token.file",
+        "",
+        "File with a token of at least 32 characters that identifies the super user "
+        "User:millstream-admin. Use it to create the first users, tokens and ACLs.",
+    )
+    cluster_secret_file: str = _key(
+        "cluster.secret.file",
+        "",
+        "File with a secret of at least 32 characters that all nodes share. Without TLS, nodes use "
+        "it to prove to each other that they are nodes. With or without TLS, it also keeps SCRAM "
+        "logins from revealing which user names exist.",
+    )
+    jwt_jwks_url: str = _key(
+        "jwt.jwks.url",
+        "",
+        "URL of the public keys (JWKS) of the identity provider whose JWTs the node accepts. It "
+        "must use https, except on loopback. Redirects are not followed.",
+    )
+    jwt_jwks_file: str = _key("jwt.jwks.file", "", "File with the JWKS, instead of jwt.jwks.url.")
+    jwt_jwks_ca_file: str = _key(
+        "jwt.jwks.ca.file",
+        "",
+        "PEM file with the CAs that are trusted for jwt.jwks.url. Empty: the operating system's "
+        "CAs.",
+    )
+    jwt_jwks_refresh_ms: int = _key(
+        "jwt.jwks.refresh.ms",
+        300_000,
+        "How often the node loads the JWKS again. A key that was removed from the JWKS is "
+        "accepted until then. A JWT with an unknown key causes an earlier refresh.",
+        ge=1000,
+        le=86_400_000,
+    )
+    jwt_issuer: str = _key(
+        "jwt.issuer", "", "The exact value of a JWT's iss claim. Required with a JWKS."
+    )
+    jwt_audience: str = _key(
+        "jwt.audience", "", "The value that a JWT's aud claim must contain. Required with a JWKS."
+    )
+    jwt_principal_claim: str = _key(
+        "jwt.principal.claim",
+        "sub",
+        "The claim of a JWT that holds the user name. Users must not be able to choose its value.",
+        min_length=1,
+    )
     tls_certificate_file: str = _key(
         "tls.certificate.file",
         "",
-        "PEM file with the node's certificate chain. If all three tls.* settings are set, the "
-        "gRPC port, the Kafka port and all connections between nodes use mutual TLS, and clients "
-        "need a certificate too.",
+        "PEM file with the node's certificate chain. If all three tls.*.file settings are set, the "
+        "gRPC port, the Kafka port and all connections between nodes use TLS.",
     )
     tls_key_file: str = _key(
         "tls.key.file", "", "PEM file with the certificate's private key, without a password."
@@ -103,6 +186,21 @@ class NodeConfig(BaseModel):
         "",
         "PEM file with the certificate authorities (CAs) that are trusted for nodes and clients. "
         "The operating system's CAs are not trusted, so a public CA cannot grant access.",
+    )
+    tls_client_auth: Literal["required", "optional"] = _key(
+        "tls.client.auth",
+        "required",
+        "Whether TLS clients need a certificate: required or optional. A client without a "
+        "certificate can log in with a password or a token. Nodes always need their certificates.",
+    )
+    tls_principal_mapping_rules: str = _key(
+        "tls.principal.mapping.rules",
+        DEFAULT_RULES,
+        "Rules that map a client's certificate to a user name, separated by commas. The first "
+        "match applies. `RULE:pattern/replacement/`, optionally followed by L or U for lower or "
+        "upper case, matches the subject, or the subject alternative names (SANs) if the pattern "
+        "begins with `DNS:`, `URI:` or `email:`. `DEFAULT` is the first SAN, or else the common "
+        "name.",
     )
     reflection_enable: bool = _key(
         "reflection.enable", True, "Serve gRPC reflection, for command-line tools."
@@ -323,7 +421,8 @@ class NodeConfig(BaseModel):
         "raft.election.timeout.ms",
         300,
         "A metadata node starts an election after it receives nothing from the Raft leader for a "
-        "random time between this value and twice this value.",
+        "random time between this value and twice this value. While the leader's heartbeats arrive "
+        "late, the node waits up to twice this value in addition.",
         ge=100,
         le=60_000,
     )
@@ -409,6 +508,24 @@ class NodeConfig(BaseModel):
             split_address(value)
         return value
 
+    @field_validator("super_users", mode="before")
+    @classmethod
+    def _split_principals(cls, value: object) -> object:
+        """As in Kafka, the separator is a semicolon, because names may contain commas."""
+        if isinstance(value, str):
+            return tuple(part.strip() for part in value.split(";") if part.strip())
+        return value
+
+    @field_validator("super_users")
+    @classmethod
+    def _check_principals(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        for principal in value:
+            prefix, _, name = principal.partition(":")
+            if prefix != "User" or name in ("", "*") or "User:" in name:
+                raise ValueError(f"{principal!r} is not User:NAME; separate principals with ;")
+        return value
+
+    _check_mapping_rules = field_validator("tls_principal_mapping_rules")(check_rules)
     _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
 
@@ -424,6 +541,7 @@ class NodeConfig(BaseModel):
                 "process.roles is empty: name at least one of broker, metadata, coordinator"
             )
         self._check_plaintext()
+        self._check_security()
         if self.broker_heartbeat_interval_ms * 2 > self.broker_session_timeout_ms:
             raise ValueError(
                 "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms, "
@@ -440,6 +558,44 @@ class NodeConfig(BaseModel):
         if self.message_max_bytes > self.request_max_bytes:
             raise ValueError("message.max.bytes must not exceed request.max.bytes")
         return self
+
+    def _check_security(self) -> None:
+        if self.authentication_mode == "off":
+            if self.authorization_mode != "off":
+                raise ValueError(
+                    f"authorization.mode={self.authorization_mode} needs authentication.mode="
+                    "optional or required"
+                )
+            return
+        if self.has_jwt_settings:
+            self._check_jwt()
+        is_alone = self.voters.keys() <= {self.node_id}
+        if not (self.has_tls or self.cluster_secret_file or is_alone):
+            raise ValueError(
+                "with authentication, nodes must prove to each other that they are nodes: set "
+                "tls.*, or set cluster.secret.file to the same secret on every node"
+            )
+        if self.authorization_mode == "enforce" and not (self.super_users or self.admin_token_file):
+            raise ValueError(
+                "authorization.mode=enforce needs super.users or admin.token.file, so that an "
+                "administrator cannot be locked out"
+            )
+
+    def _check_jwt(self) -> None:
+        if bool(self.jwt_jwks_url) == bool(self.jwt_jwks_file):
+            raise ValueError("to accept JWTs, set exactly one of jwt.jwks.url and jwt.jwks.file")
+        if not (self.jwt_issuer and self.jwt_audience):
+            raise ValueError(
+                "set jwt.issuer and jwt.audience, or the node would accept JWTs that were issued "
+                "for other services"
+            )
+        if self.jwt_jwks_url and not _is_jwks_url(self.jwt_jwks_url):
+            raise ValueError(
+                "jwt.jwks.url must be https://HOST[:PORT]/PATH, without a user name or a password; "
+                "http is allowed only for a loopback host"
+            )
+        if self.jwt_jwks_ca_file and urlsplit(self.jwt_jwks_url).scheme != "https":
+            raise ValueError("jwt.jwks.ca.file needs a jwt.jwks.url that uses https")
 
     def _check_plaintext(self) -> None:
         tls = (self.tls_certificate_file, self.tls_key_file, self.tls_ca_file)
@@ -468,6 +624,15 @@ class NodeConfig(BaseModel):
     def has_tls(self) -> bool:
         """True if connections to the node use TLS."""
         return bool(self.tls_certificate_file)
+
+    @property
+    def has_jwt_settings(self) -> bool:
+        """True if any ``jwt.*`` setting differs from its default."""
+        return any(
+            getattr(self, name) != key.default
+            for name, key in NodeConfig.model_fields.items()
+            if name.startswith("jwt_")
+        )
 
     @property
     def speaks_kafka(self) -> bool:

@@ -16,7 +16,18 @@ from millstream_server.runtime.text.text_files import decode_text
 
 ENVIRONMENT_PREFIX = "MILLSTREAM_"
 # Read by the command line, not by nodes.
-_CLIENT_VARIABLES = frozenset({"BOOTSTRAP_SERVERS", "DATA", "PROFILE", "CONFIG"})
+_CLIENT_VARIABLES = frozenset(
+    {
+        "BOOTSTRAP_SERVERS",
+        "DATA",
+        "PROFILE",
+        "CONFIG",
+        "TOKEN",
+        "TOKEN_FILE",
+        "USERNAME",
+        "PASSWORD",
+    }
+)
 
 
 class ConfigError(ValueError):

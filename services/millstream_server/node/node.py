@@ -18,6 +18,8 @@ import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
 
 from millstream.transport.time_budget import TimeBudget
+from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
@@ -25,9 +27,11 @@ from millstream_raft.interfaces import FailStop
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
-from millstream_server.node import settings
+from millstream_server.node import secret_files, settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
+from millstream_server.node.node_dial import dial_with
+from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
@@ -37,7 +41,7 @@ from millstream_server.runtime.network.addresses import (
     own_address,
     split_address,
 )
-from millstream_server.runtime.network.channels import dial_plaintext, dialling_itself_at
+from millstream_server.runtime.network.channels import dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.network.tls_renewal import RenewedTls
 from millstream_server.runtime.rpc.callers import Callers
@@ -46,6 +50,10 @@ from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
 from millstream_server.runtime.system.interfaces import Clock, Files
 from millstream_server.runtime.web.front import WebFront
+from millstream_server.security.authentication.node_logins import NodeLogins
+from millstream_server.security.quotas.calls import CallQuotas
+from millstream_server.security.serving.guard import Guard
+from millstream_server.security.serving.servicer import SecurityServicer
 from millstream_server.storage.model.errors import StorageError
 
 if TYPE_CHECKING:
@@ -55,6 +63,7 @@ if TYPE_CHECKING:
     from millstream_server.kafka.port.exchange import DirectRoute
     from millstream_server.kafka.port.server import KafkaServer
     from millstream_server.metadata.app import MetadataApp
+    from millstream_server.security.authentication.jwt.logins import JwtLogins
 
 _log = structlog.get_logger()
 _Result = TypeVar("_Result")
@@ -100,6 +109,7 @@ class Node:
         self._metrics.register(OverloadMetrics(self._budget))
         self._descriptors = DescriptorWatch()
         self._tls: RenewedTls | None = None
+        self._jwts: JwtLogins | None = None
         self._server: GrpcServer | None = None
         self._kafka: KafkaServer | None = None
         self._metadata: MetadataApp | None = None
@@ -120,12 +130,26 @@ class Node:
         """The number of the Kafka port, or 0 if it is disabled or the node has not started."""
         return self._kafka.port if self._kafka is not None else 0
 
+    async def current_image(self) -> Image:
+        """Return the metadata with every acknowledged change. Raises ServiceError."""
+        assert self._view is not None
+        return await self._view.read_barrier()
+
     async def start(self) -> None:
         """Recover the data on the disk, then serve. Raises NodeStartError or DataFolderError."""
         self._descriptor_limit = raise_descriptor_limit()
         self._folder.lock()
         cluster_id = self._own_cluster_id()
         self._tls = self._load_tls(cluster_id)
+        self._secret = secret_files.node_secret(self._config)
+        self._security_config = settings.security_config(
+            self._config,
+            secret_files.admin_token_hash(self._config),
+            secret_files.decoy_key(self._config),
+        )
+        for problem in security_warnings(self._config):
+            _log.warning("check the security settings", problem=problem)
+        self._jwts = self._load_jwts()
         self._server = self._bind(cluster_id)
         self._kafka = self._bind_kafka(self._server)
         identity = self._identity(cluster_id, self._server.port)
@@ -157,6 +181,13 @@ class Node:
         await self._server.set_serving(READY)
         _log.info("ready", node_id=self._config.node_id, port=self._server.port)
 
+    async def wait_for_metadata_version(self) -> None:
+        """Wait until the cluster has the highest metadata version that this node allows."""
+        assert self._view is not None
+        wanted = highest_allowed(self._config.metadata_version_max)
+        while (image := self._view.image).metadata_version < wanted:
+            await self._try(self._view.wait_for_version(image.version + 1))
+
     async def _take_part(self, view: ClusterView) -> None:
         if self._broker is None and self._coordinator is None:
             return  # a metadata node has no session
@@ -184,6 +215,8 @@ class Node:
         self._loop_lag.stop()
         if self._tls is not None:
             self._tls.stop()
+        if self._jwts is not None:
+            self._jwts.keys.stop()
         self._descriptors.stop()
         await self._admin.stop()
         self._folder.unlock()
@@ -191,6 +224,8 @@ class Node:
 
     async def end_threads(self) -> None:
         """Stop the threads without an orderly shutdown, in a process that outlives the node."""
+        if self._jwts is not None:
+            self._jwts.keys.stop()
         if self._metadata is not None:
             await self._metadata.consensus.stop()
         if self._broker is not None:
@@ -228,18 +263,40 @@ class Node:
         except TlsError as error:
             raise NodeStartError(str(error)) from None
 
+    def _load_jwts(self) -> JwtLogins | None:
+        if self._config.authentication_mode == "off" or not self._config.has_jwt_settings:
+            return None
+        try:
+            from millstream_server.security.authentication.jwt.logins import JwtLogins
+        except ImportError as error:
+            raise NodeStartError(
+                f"JWT logins need {error.name}: install it with pip install 'millstream[server]'"
+            ) from None
+        try:
+            return JwtLogins(settings.jwt_config(self._config), self._clock)
+        except ValueError as error:
+            raise NodeStartError(str(error)) from None
+
     def _bind(self, cluster_id: str) -> GrpcServer:
         tls = self._tls
+        # Without authentication, a node sends its proof but needs none, so that the secret can be
+        # added with a rolling restart.
+        secret = None if self._config.authentication_mode == "off" else self._secret
         try:
             return GrpcServer(
                 self._config.listeners,
                 self._metrics,
                 reflection=self._config.reflection_enable,
-                callers=Callers(cluster_id if tls is not None else None),
+                callers=Callers(
+                    cluster_id if tls is not None else None,
+                    None if secret is None else NodeLogins(secret, self._clock),
+                    self._security_config.principal_mapping,
+                ),
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
                 web=partial(WebFront, self._config.cors_allowed_origins),
                 budget=self._budget,
+                requires_login=self._config.authentication_mode == "required",
             )
         except RuntimeError:
             raise NodeStartError(
@@ -315,9 +372,8 @@ class Node:
         }
         listener = own_address(split_address(config.listeners)[0], server.port)
         voters = tuple((config.voters or {config.node_id: listener}).items())
-        dial = dialling_itself_at(
-            listener, config.node_id, self._tls.dial if self._tls is not None else dial_plaintext
-        )
+        dial_others = dial_with(config.node_id, self._tls, self._secret)
+        dial = dialling_itself_at(listener, config.node_id, dial_others)
         if "metadata" in identity.roles:
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 
@@ -359,6 +415,14 @@ class Node:
             registration=registration,
             dial=dial,
         )
+        server.table.gate = self._guard = Guard(
+            self._security_config, self._view, self._clock, self._metrics, self._jwts
+        )
+        server.table.throttle = CallQuotas(self._guard.accounts)
+        if config.authentication_mode != "off":
+            server.server.enforce_certificate_expiry(server.table.callers.is_client_certificate)
+        server.server.on_closed = self._guard.accounts.disconnected
+        self._security = SecurityServicer(self._view, self._guard, self._clock)
         self._public_metadata = MetadataServicer(self._view, cluster_config, voters)
         if self._broker is not None:
             self._broker.attach(self._view)
@@ -388,7 +452,15 @@ class Node:
         from millstream_server.kafka.routes import node_routes
 
         config = settings.cluster_config(self._config)
-        return node_routes(view, config, self._config.node_id, self._broker, self._coordinator)
+        return node_routes(
+            view,
+            config,
+            self._config.node_id,
+            self._broker,
+            self._coordinator,
+            guard=self._guard,
+            security=self._security,
+        )
 
     async def _serve(self, server: GrpcServer) -> None:
         assert self._view is not None
@@ -396,7 +468,8 @@ class Node:
         # Load the Kafka routes first, because the import would stall roles that are already
         # running.
         kafka_routes = self._kafka_routes(self._view) if self._kafka is not None else []
-        for role in (self._public_metadata, self._metadata, self._broker, self._groups):
+        roles = (self._public_metadata, self._security, self._metadata, self._broker, self._groups)
+        for role in roles:
             if role is not None:
                 role.register(server.table)
         self._services = list(server.table.services)
@@ -412,6 +485,8 @@ class Node:
         self._loop_lag.start()
         if self._tls is not None:
             self._tls.start()
+        if self._jwts is not None:
+            self._jwts.keys.start()
         self._descriptors.start()
         await server.start()
         if self._metadata is not None:
@@ -422,7 +497,7 @@ class Node:
         if self._coordinator is not None:
             await self._coordinator.start()
         if self._kafka is not None:
-            self._kafka.start(kafka_routes)
+            self._kafka.start(kafka_routes, self._guard)
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)

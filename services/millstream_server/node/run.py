@@ -26,10 +26,13 @@ def run_node(
     unread_variables: Sequence[str] = (),
     on_ready: Callable[[], None] = lambda: None,
     on_stopping: Callable[[], None] | None = None,
+    *,
+    version_wait_s: float = 0,
 ) -> int:
     """Run the node in the foreground and return the exit code. ``unread_variables`` are environment
     variables that match no setting. ``on_ready`` is called once, when the node is ready.
-    ``on_stopping`` is called in a thread after the signal, while the node still serves requests."""
+    ``on_stopping`` is called in a thread after the signal, while the node still serves requests.
+    ``on_ready`` waits for up to ``version_wait_s`` until the metadata version has been raised."""
     configure_logging(config.log_format, config.log_level, node_id=config.node_id)
     if unread_variables:
         _log.warning(
@@ -38,11 +41,14 @@ def run_node(
         )
     keep_big_blocks_on_the_heap()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        return runner.run(_run(config, on_ready, on_stopping))
+        return runner.run(_run(config, on_ready, on_stopping, version_wait_s))
 
 
 async def _run(
-    config: NodeConfig, on_ready: Callable[[], None], on_stopping: Callable[[], None] | None
+    config: NodeConfig,
+    on_ready: Callable[[], None],
+    on_stopping: Callable[[], None] | None,
+    version_wait_s: float,
 ) -> int:
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -54,7 +60,7 @@ async def _run(
         keep_collections_short()
         # A node that cannot register or reach the quorum keeps trying, but a signal still stops it
         # immediately.
-        ready = asyncio.ensure_future(node.become_ready())
+        ready = asyncio.ensure_future(_become_ready(node, version_wait_s))
         stop = asyncio.ensure_future(stopping.wait())
         await asyncio.wait((ready, stop), return_when=asyncio.FIRST_COMPLETED)
         if ready.done():
@@ -71,3 +77,12 @@ async def _run(
     finally:
         await node.stop()
     return EXIT_OK
+
+
+async def _become_ready(node: Node, version_wait_s: float) -> None:
+    await node.become_ready()
+    if version_wait_s:
+        try:
+            await asyncio.wait_for(node.wait_for_metadata_version(), version_wait_s)
+        except TimeoutError:
+            _log.warning("metadata version is not raised yet, so newer features are unavailable")

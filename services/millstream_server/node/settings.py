@@ -8,6 +8,8 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.tls import TlsFiles
+from millstream_server.runtime.network.tls_principals import PrincipalMapping
+from millstream_server.security.config import JwtConfig, SecurityConfig
 from millstream_server.storage.compaction.newest_keys import ENTRY_BYTES
 from millstream_server.storage.model.config import LogConfig
 
@@ -53,7 +55,43 @@ def tls_files(config: NodeConfig) -> TlsFiles | None:
     """Paths of the TLS files; None without TLS."""
     if not config.has_tls:
         return None
-    return TlsFiles(config.tls_certificate_file, config.tls_key_file, config.tls_ca_file)
+    return TlsFiles(
+        config.tls_certificate_file,
+        config.tls_key_file,
+        config.tls_ca_file,
+        client_certificate_optional=config.tls_client_auth == "optional",
+    )
+
+
+def security_config(
+    config: NodeConfig, admin_token_hash: bytes, decoy_key: bytes
+) -> SecurityConfig:
+    """Settings of authentication and authorization."""
+    return SecurityConfig(
+        authentication_mode=config.authentication_mode,
+        authorization_mode=config.authorization_mode,
+        super_users=frozenset(config.super_users),
+        admin_token_hash=admin_token_hash,
+        decoy_key=decoy_key,
+        principal_mapping=PrincipalMapping(
+            config.tls_principal_mapping_rules, checks_names=config.authentication_mode != "off"
+        ),
+        has_tls=config.has_tls,
+        plaintext_credentials_allowed=config.plaintext_credentials_allow,
+    )
+
+
+def jwt_config(config: NodeConfig) -> JwtConfig:
+    """Settings of JWT logins."""
+    return JwtConfig(
+        issuer=config.jwt_issuer,
+        audience=config.jwt_audience,
+        principal_claim=config.jwt_principal_claim,
+        jwks_url=config.jwt_jwks_url,
+        jwks_file=config.jwt_jwks_file,
+        jwks_ca_file=config.jwt_jwks_ca_file,
+        jwks_refresh_ms=config.jwt_jwks_refresh_ms,
+    )
 
 
 def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> MetadataConfig:

@@ -140,6 +140,8 @@ class DirectoryWriter:
         ``done(synced_end_offset, error)`` is called once the append is written and, in fsync mode,
         synced. It is never called from within this method.
         """
+        if staged.key != log.key:
+            raise ValueError("the append was staged by another log")
         self._waiting_bytes += staged.size_bytes
         if log in self._submitted:
             part = self._submitted[log]

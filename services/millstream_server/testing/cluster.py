@@ -11,7 +11,10 @@ from typing import Any, Self
 
 import structlog
 
-from millstream import Admin
+from millstream import UnavailableError
+from millstream._errors.status import from_code
+from millstream_protocol.errors import ServiceError
+from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.addresses import join_address, split_address
 from millstream_server.testing.moving_clock import MovingClock
@@ -148,9 +151,17 @@ class Cluster:
     # ---- faults
 
     def leader(self, topic: str, partition: int = 0) -> int | None:
-        """Id of the broker that leads a partition; None while there is none."""
-        with Admin(bootstrap_servers=self.bootstrap_servers) as admin:
-            return admin.describe_topics([topic])[0].partitions[partition].leader_id
+        """Id of the broker that leads a partition; None while there is none.
+
+        This asks a node directly, so it needs no credentials. Raises UnknownTopicError.
+        """
+        if not self._nodes:
+            raise UnavailableError("no node is running")
+        try:
+            state = topic_by_name(self._nodes[min(self._nodes)].current_image(), topic)
+        except ServiceError as error:
+            raise from_code(error.reason.name, error.message) from None
+        return state.partitions[partition].leader_id
 
     def kill(self, node_id: int) -> None:
         """Kill a node as ``kill -9`` does. It stays down until ``restart``."""

@@ -10,6 +10,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, NoReturn, TypeVar
 
+from millstream_metadata.image import Image
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.format import AlreadyFormattedError, format_folder
 from millstream_server.node.node import Node
@@ -81,6 +82,10 @@ class NodeThread:
     def wait_ready(self) -> None:
         """Wait until the node is ready."""
         self._run(self._node.become_ready())
+
+    def current_image(self) -> Image:
+        """Return the metadata with every acknowledged change. Raises ServiceError."""
+        return self._run(self._node.current_image())
 
     def stop(self) -> None:
         """Stop the node gracefully."""

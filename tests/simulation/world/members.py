@@ -2,9 +2,11 @@
 
 import asyncio
 from abc import ABC, abstractmethod
+from contextlib import suppress
 
 from millstream import (
     AsyncConsumer,
+    InvalidRequestError,
     LogTruncatedError,
     MillstreamError,
     RebalanceListener,
@@ -152,7 +154,12 @@ class Member(MemberProgram):
         await consumer.close()
 
     async def _commit(self, consumer: AsyncConsumer) -> None:
-        places = {place: await consumer.position(place) for place in sorted(consumer.assignment())}
+        places = None
+        while places is None:
+            with suppress(InvalidRequestError):  # a partition was revoked meanwhile
+                places = {
+                    one: await consumer.position(one) for one in sorted(consumer.assignment())
+                }
         await consumer.commit()
         self.world.count("commits")
         for place, offset in places.items():

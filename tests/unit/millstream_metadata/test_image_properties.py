@@ -6,6 +6,7 @@ import hypothesis.strategies as st
 from google.protobuf.message import Message
 from hypothesis import given, settings
 
+from millstream.v1.security_service_pb2 import Acl
 from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image, PartitionState
@@ -27,6 +28,7 @@ def built(kind: type[Message], **fields: st.SearchStrategy[object]) -> st.Search
     return st.builds(kind, **fields)
 
 
+ACLS = st.lists(built(Acl, principal=st.sampled_from(["User:a", "User:b"])), max_size=2)
 ASSIGNMENTS = st.lists(built(pb.ReplicaAssignment, replica_ids=REPLICAS), max_size=3)
 NODE_EVENT = {"node_id": NODES, "node_epoch": EPOCHS}
 REGISTRATION = built(pb.ReplicaRegistration, **NODE_EVENT)
@@ -111,9 +113,10 @@ COMMANDS = {
     "change_reassignment_throttle": built(
         pb.ChangeReassignmentThrottle, bytes_per_s=st.integers(0, 3)
     ),
+    "change_security": built(pb.ChangeSecurity, acls=ACLS, removed_acls=ACLS),
     "raise_metadata_version": built(
         pb.RaiseMetadataVersion,
-        version=st.integers(0, 2),
+        version=st.integers(0, 3),
         expected_next_node_epoch=st.integers(3, 5),
     ),
     "take_producer_id": built(pb.TakeProducerId),

@@ -6,7 +6,7 @@ import os
 import signal
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from statistics import fmean
@@ -40,6 +40,7 @@ class CountedBrokers:
     """The call counters of a cluster's brokers."""
 
     def __init__(self, cluster: LocalCluster) -> None:
+        self.cluster = cluster
         self.servers = cluster.bootstrap_servers
         self._pids = broker_pids(cluster)
         self._folders = [node.folder for node in cluster.plan.with_role("broker")]
@@ -75,11 +76,13 @@ class CountedBrokers:
 
 
 @contextmanager
-def counted_brokers(version: Version) -> Iterator[CountedBrokers]:
-    """Run three brokers that can count their calls, and create ``TOPIC``."""
+def counted_brokers(
+    version: Version, config: Mapping[str, str] | None = None, token: str | None = None
+) -> Iterator[CountedBrokers]:
+    """Run three brokers that can count their calls, and create ``TOPIC`` with the token."""
     # -P keeps the script's folder off the module path.
-    with version.cluster(3, ("-P", counted_node.__file__)) as cluster:
-        create_topic(cluster, TOPIC)
+    with version.cluster(3, ("-P", counted_node.__file__), config) as cluster:
+        create_topic(cluster, TOPIC, token=token)
         yield CountedBrokers(cluster)
 
 

@@ -58,11 +58,15 @@ class SingleRecords:
 
 
 @asynccontextmanager
-async def single_records(servers: str, topic: str) -> AsyncIterator[SingleRecords]:
+async def single_records(
+    servers: str, topic: str, token: str | None = None
+) -> AsyncIterator[SingleRecords]:
     """Connect to a new topic, and send the first record of each partition."""
     async with (
-        AsyncProducer(bootstrap_servers=servers, linger_ms=0) as producer,
-        AsyncConsumer(bootstrap_servers=servers, auto_offset_reset="earliest") as consumer,
+        AsyncProducer(bootstrap_servers=servers, token=token, linger_ms=0) as producer,
+        AsyncConsumer(
+            bootstrap_servers=servers, token=token, auto_offset_reset="earliest"
+        ) as consumer,
         asyncio.TaskGroup() as tasks,
     ):
         consumer.assign([TopicPartition(topic, number) for number in range(PARTITIONS)])

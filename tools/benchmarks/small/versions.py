@@ -3,7 +3,7 @@
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -42,7 +42,10 @@ class Version:
 
     @contextmanager
     def cluster(
-        self, brokers: int, broker_program: Sequence[str] = _COMMAND_LINE
+        self,
+        brokers: int,
+        broker_program: Sequence[str] = _COMMAND_LINE,
+        config: Mapping[str, str] | None = None,
     ) -> Iterator[LocalCluster]:
         """Run brokers, a metadata node and a coordinator. ``broker_program`` holds the arguments
         with which Python starts the command line of a broker."""
@@ -63,6 +66,7 @@ class Version:
                 metadata=1,
                 brokers=brokers,
                 coordinators=1,
+                config=config,
                 kafka_ports=ports.take_all([0] * (brokers + 1)) if self.has_kafka_port else (),
             )
             cluster = LocalCluster(plan, command=command, prepare=prepare)
@@ -89,10 +93,12 @@ def broker_pids(cluster: LocalCluster) -> list[int]:
     return [pid for node in cluster.plan.with_role("broker") if (pid := cluster.pid(node.name))]
 
 
-def create_topic(cluster: LocalCluster, topic: str, flush_mode: str = "page_cache") -> bytes:
+def create_topic(
+    cluster: LocalCluster, topic: str, flush_mode: str = "page_cache", token: str | None = None
+) -> bytes:
     """Create a topic with a replica of each partition on every broker, and return its id."""
     replicas = len(cluster.plan.with_role("broker"))
-    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+    with Admin(bootstrap_servers=cluster.bootstrap_servers, token=token) as admin:
         admin.create_topics([NewTopic(topic, PARTITIONS, replicas, {"flush.mode": flush_mode})])
         admin.wait_for_topics([topic])
         (described,) = admin.describe_topics([topic])

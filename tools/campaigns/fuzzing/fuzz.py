@@ -1,8 +1,9 @@
-"""``make fuzz``: checks that the gRPC transport, the Kafka request parsers, the batch codecs and
-the query parser either parse or reject any input.
+"""``make fuzz``: checks that every parser that runs before authentication, the client's transport,
+the Kafka request parsers, the batch codecs and the query parser either parse or reject any input.
 
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
-time for all checks. INPUT names the file of a failing input, to run it again without the fuzzer.
+time for all checks, and each gets at least a second. INPUT names the file of a failing input,
+to run it again without the fuzzer.
 
 A failing input stops its check, is saved to a file, and makes the exit code 1.
 """
@@ -72,7 +73,8 @@ def main() -> int:
         return run_again(Path(os.environ["INPUT"]))
     begin = time.monotonic()
     folder = Path(tempfile.mkdtemp(prefix="fuzz-"))
-    seconds = integer("MINUTES", 6) * 60 // len(CHECKS)
+    # To libFuzzer, a time of 0 means no limit.
+    seconds = max(1, integer("MINUTES", 6) * 60 // len(CHECKS))
     inputs: dict[str, int] = {}
     failures: list[str] = []
     for name in CHECKS:

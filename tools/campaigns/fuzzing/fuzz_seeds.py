@@ -23,7 +23,7 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
-from tools.campaigns.fuzzing import fuzzed_kafka
+from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
 
 _Fields = list[tuple[str, str]]
 _SETTINGS = settings_frame({INITIAL_WINDOW_SIZE: 100, MAX_FRAME_SIZE: 20_000})
@@ -115,6 +115,12 @@ SEEDS = {
         'level>=warn (a.b=x* OR NOT n<5.0 OR "é/b") message~^ti.e tags!=c e=*\n'
         '{"level": "ERROR", "a": {"b": "xy"}, "n": 1, "message": "t\\u0069me", "e": ["\\u00e9"]}'
     ).encode(),
+    "jwt": fuzzed_jwt.SEED,
     "kafka_requests": fuzzed_kafka.good_requests(),
     "kafka_records": fuzzed_kafka.good_records(),
+    "logins": fuzzed_logins.SEED,
+    "http2_stranger": fuzzed_ports.good_http2(),
+    "http1_stranger": fuzzed_ports.good_http1(),
+    "encodings": fuzzed_ports.good_encodings(),
+    "admin_port": b"GET /metrics?a=b HTTP/1.1\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
 }

@@ -41,8 +41,8 @@ from millstream.transport.windows import HeldBytes
 from millstream_server.broker.search.query.line import Line
 from millstream_server.broker.search.query.parser import QueryError, parse_query
 from millstream_server.broker.search.scanning.needles import Prefilter
-from tests.simulation.world.loop import SimLoop
-from tools.campaigns.fuzzing import fuzzed_kafka
+from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
+from tools.campaigns.fuzzing.wire import Wire, run
 
 # The limits are small, so that inputs of a few kilobytes reach them.
 _LIMITS = Limits(message_bytes_max=6_000, stream_window=2_000, connection_bytes=8_000)
@@ -59,58 +59,8 @@ _LONG_S = 1_000.0
 # Connections
 
 
-class _Wire(asyncio.Transport):
-    """A transport that passes bytes to a connection as asyncio does, and discards its output."""
-
-    def __init__(self, connection: Connection) -> None:
-        super().__init__({"peername": ("127.0.0.1", 1)})
-        self._connection = connection
-        self._closing = False
-
-    def write(self, data: Any) -> None:
-        """See ``asyncio.WriteTransport``."""
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """See ``asyncio.WriteTransport``."""
-
-    def pause_reading(self) -> None:
-        """Bytes keep arriving, as they may from the buffers of TLS."""
-
-    def resume_reading(self) -> None:
-        """See ``asyncio.ReadTransport``."""
-
-    def can_write_eof(self) -> bool:
-        """See ``asyncio.WriteTransport``."""
-        return True
-
-    def write_eof(self) -> None:
-        """See ``asyncio.WriteTransport``."""
-
-    def is_closing(self) -> bool:
-        """See ``asyncio.BaseTransport``."""
-        return self._closing
-
-    def close(self) -> None:
-        """See ``asyncio.BaseTransport``."""
-        if not self._closing:
-            self._closing = True
-            self._connection.loop.call_soon(self._connection.connection_lost, None)
-
-    abort = close
-
-    def deliver(self, data: bytes) -> None:
-        """Deliver data as if it had been read from a socket."""
-        while data and not self._closing:
-            buffer = self._connection.get_buffer(-1)
-            size = min(len(buffer), len(data))
-            assert size, "the read buffer is empty, so asyncio would abort the connection"
-            buffer[:size] = data[:size]
-            self._connection.buffer_updated(size)
-            data = data[size:]
-
-
 async def _talk(connection: Connection, held: HeldBytes, data: bytes) -> None:
-    wire = _Wire(connection)
+    wire = Wire(connection)
     connection.connection_made(wire)
     # The size of the pieces is arbitrary, but deterministic for each input.
     size = _PIECE_BYTES_MIN + zlib.crc32(data) % _PIECE_BYTES_MAX
@@ -130,12 +80,12 @@ def check_server(data: bytes) -> None:
     """``ServerConnection``, and the calls that it serves."""
 
     async def mirror(requests: object, context: Any) -> None:
+        if context.method.endswith("Late"):  # messages wait for their handler
+            await asyncio.sleep(1)
         while (request := await context.read()) is not grpc.aio.EOF:
             await context.write(request)
 
-    async def find(method: str, metadata: object) -> Any:
-        if method.endswith("Late"):  # messages wait for their handler
-            await asyncio.sleep(1)
+    def find(method: str, metadata: object) -> Any:
         return grpc.stream_stream_rpc_method_handler(mirror)
 
     async def serve() -> None:
@@ -155,7 +105,7 @@ def check_server(data: bytes) -> None:
         await _talk(connection, held, data)
         assert not connection.calls
 
-    _run(serve())
+    run(serve())
 
 
 def check_client(data: bytes) -> None:
@@ -174,7 +124,7 @@ def check_client(data: bytes) -> None:
         assert all(reader.done() for reader in readers)
         await asyncio.gather(*readers)
 
-    _run(call())
+    run(call())
 
 
 class _Channel:
@@ -210,12 +160,6 @@ async def _read(call: ClientCall) -> None:
             pass
     await call.initial_metadata()
     await call.trailing_metadata()
-
-
-def _run(talk: Any) -> None:
-    loop = SimLoop()
-    loop.run_until_complete(talk)
-    assert not loop.failures, loop.failures
 
 
 # Parsers
@@ -260,6 +204,12 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "fields": check_fields,
     "batches": check_batches,
     "query": check_query,
+    "jwt": fuzzed_jwt.check_jwt,
     "kafka_requests": fuzzed_kafka.check_requests,
     "kafka_records": fuzzed_kafka.check_records,
+    "logins": fuzzed_logins.check_logins,
+    "http2_stranger": fuzzed_ports.check_grpc_port,
+    "http1_stranger": fuzzed_ports.check_grpc_port,
+    "encodings": fuzzed_ports.check_encodings,
+    "admin_port": fuzzed_ports.check_admin_port,
 }

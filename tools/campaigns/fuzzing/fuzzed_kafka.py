@@ -7,6 +7,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.routes import Routes
+from millstream_server.kafka.protocol.denials import nothing_to_deny
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.storage.batches.converted_batches import to_columnar
@@ -16,7 +17,8 @@ from tests.fakes.kafka_messages import MODULES, RandomMessages
 from tools.generators.kafka_messages.schemas import versions
 
 _ROUTES = Routes(
-    DirectRoute(module.API, lambda: None, Operation.NONE, always()) for module in MODULES.values()
+    DirectRoute(module.API, lambda: None, Operation.NONE, always(), nothing_to_deny)
+    for module in MODULES.values()
 )
 _BATCH_HEADER_BYTES = 61
 _SEPARATOR = b"|next|"

@@ -11,7 +11,14 @@ import atheris
 
 # Instrument these imports, so that the fuzzer can measure their coverage.
 with atheris.instrument_imports(
-    include=["millstream.transport", "millstream.record", "millstream_server", "hpack"]
+    include=[
+        "millstream.transport",
+        "millstream.record",
+        "millstream_server",
+        "hpack",
+        "h11",
+        "jwt",
+    ]
 ):
     from tools.campaigns.fuzzing.fuzzed import CHECKS
 

@@ -121,6 +121,8 @@ def main() -> int:
     senders, seconds = integer("SENDERS", 30), integer("SECONDS", 60)
     timing, rows = os.environ.get("JUDGE") != "safety", []
     with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as processes:
+        # Start both processes now. Under load, the light client's process would start late.
+        list(processes.map(time.sleep, (1, 1)))
         for count in map(int, (os.environ.get("NODES") or "1,3").split(",")):
             for name in names:
                 with (

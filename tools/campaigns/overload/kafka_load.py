@@ -17,7 +17,11 @@ from tools.campaigns.overload.sender import LINE_BYTES, READ_TOPIC, TOPIC, Sende
 # A typical size between two hosts. Over loopback, Linux would buffer megabytes, which take a long
 # time to fill.
 _SEND_BUFFER_BYTES = 64 * 1024
-_BURST = 100
+_BURST = 1_000
+# A sender with this many requests in flight writes only once per period. The node cannot tell the
+# difference, and more frequent writes of all senders would saturate their processor.
+_BACKLOG = 100
+_BACKLOG_PERIOD_S = 0.5
 _CHECKSUM = slice(17, 21)
 
 
@@ -65,7 +69,7 @@ async def _pipeline(
             sent_s.extend([time.monotonic()] * count)
             writer.write(b"".join(map(encode, range(first, first + count))))
             await writer.drain()
-            await asyncio.sleep(0)
+            await asyncio.sleep(_BACKLOG_PERIOD_S if len(sent_s) >= _BACKLOG else 0)
 
     while True:
         reader, writer = await _connect(sender)

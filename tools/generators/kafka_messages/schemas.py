@@ -12,8 +12,10 @@ from kio.schema.index import api_key_map, schema_name_map
 # The newest supported version of each request. The oldest is the oldest that Kafka 4 supports. A
 # new version may change a request's meaning, so add it only once the handler supports it.
 NEWEST_VERSIONS = {
+    "alter_client_quotas": 1,
     "alter_configs": 2,
     "alter_partition_reassignments": 1,
+    "alter_user_scram_credentials": 0,
     "api_versions": 4,
     "consumer_group_describe": 1,
     "consumer_group_heartbeat": 1,
@@ -25,12 +27,14 @@ NEWEST_VERSIONS = {
     "delete_records": 2,
     "delete_topics": 6,
     "describe_acls": 3,
+    "describe_client_quotas": 1,
     "describe_cluster": 2,
     "describe_configs": 4,
     "describe_groups": 6,
     "describe_log_dirs": 4,
     "describe_producers": 0,
     "describe_quorum": 2,
+    "describe_user_scram_credentials": 0,
     "elect_leaders": 2,
     "fetch": 17,
     "find_coordinator": 6,
@@ -48,6 +52,7 @@ NEWEST_VERSIONS = {
     "offset_fetch": 9,
     "offset_for_leader_epoch": 4,
     "produce": 13,
+    "sasl_authenticate": 2,
     "sasl_handshake": 1,
     "sync_group": 5,
 }
@@ -64,6 +69,7 @@ FIXED = {
     "int64": "q",
     "timedelta_i64": "q",
     "datetime_i64": "q",
+    "float64": "d",
     "uuid": "16s",
 }
 

@@ -20,7 +20,7 @@ import msgspec
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 """
-_TYPES = {"bool": "bool", "string": "str", "bytes": "bytes", "uuid": "bytes"}
+_TYPES = {"bool": "bool", "string": "str", "bytes": "bytes", "uuid": "bytes", "float64": "float"}
 # These requests may have more elements: MirrorMaker names some 30 settings for each of its topics.
 _WITH_SETTINGS = {"AlterConfigs", "CreateTopics", "DescribeConfigs", "IncrementalAlterConfigs"}
 

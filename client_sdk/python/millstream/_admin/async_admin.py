@@ -9,8 +9,19 @@ from millstream._admin import groups as _groups
 from millstream._admin import log_dirs as _log_dirs
 from millstream._admin import offsets as _offsets
 from millstream._admin import replicas as _replicas
+from millstream._admin import security as _security
 from millstream._admin import topics as _topics
 from millstream._admin.operation import Operation, RequestSession
+from millstream._admin.security_types import (
+    AccessDecision,
+    Acl,
+    AclFilter,
+    CallerInfo,
+    CreatedToken,
+    QuotaEntity,
+    TokenInfo,
+    UserInfo,
+)
 from millstream._admin.types import (
     BrokerInfo,
     ClusterDescription,
@@ -35,7 +46,7 @@ from millstream._client.retry import Random
 
 
 class AsyncAdmin:
-    """Manages the topics, groups and nodes of a cluster.
+    """Manages the topics, groups, nodes and security of a cluster.
 
     Use it as ``async with AsyncAdmin(bootstrap_servers="…") as admin``, or call ``start`` and
     ``close``. The constructor raises InvalidConfigError.
@@ -311,3 +322,105 @@ class AsyncAdmin:
         Raises TimedOutError after ``timeout`` seconds, which defaults to default.api.timeout.ms.
         """
         return await _topics.wait_for_topics(self._operation(timeout), names)
+
+    async def describe_caller(self) -> CallerInfo:
+        """Return the principal that the cluster sees for this client. It needs no permission."""
+        return await _security.describe_caller(self._operation())
+
+    async def alter_user(self, name: str, *, password: str) -> bool:
+        """Create a user or change the user's password. Return True if the user is new.
+
+        Connections that used the old password lose access. The call is not retried after an
+        indeterminate error.
+        """
+        return await _security.alter_user(self._operation(), name, password)
+
+    async def delete_user(self, name: str) -> list[str]:
+        """Delete the password and the API tokens of a user, and return the ids of the tokens.
+
+        The user's ACLs and quotas remain. The call is not retried after an indeterminate error.
+        Raises UnknownCredentialError.
+        """
+        return await _security.delete_user(self._operation(), name)
+
+    async def list_users(self) -> list[UserInfo]:
+        """Return the users that have a password, sorted by name."""
+        return await _security.list_users(self._operation())
+
+    async def create_token(
+        self, user: str, *, description: str = "", lifetime_ms: int | None = None
+    ) -> CreatedToken:
+        """Issue an API token that authenticates as ``user``, who needs no password.
+
+        By default, the token is valid until it is revoked. The call is not retried after an
+        indeterminate error; ``list_tokens`` then shows whether a token was issued.
+        """
+        return await _security.create_token(self._operation(), user, description, lifetime_ms)
+
+    async def revoke_token(self, token_id: str) -> None:
+        """Revoke an API token, given its id or its secret.
+
+        The call is not retried after an indeterminate error. Raises UnknownCredentialError.
+        """
+        await _security.revoke_token(self._operation(), token_id)
+
+    async def list_tokens(self) -> list[TokenInfo]:
+        """Return the API tokens without their secrets, sorted by user and age."""
+        return await _security.list_tokens(self._operation())
+
+    async def create_acls(self, acls: Iterable[Acl]) -> list[Acl]:
+        """Add up to 1,000 ACLs atomically, and return those that did not exist.
+
+        After a retry, the result omits the ACLs that the first attempt added.
+        """
+        return await _security.create_acls(self._operation(), acls)
+
+    async def delete_acls(
+        self, filters: Iterable[Acl | AclFilter], *, validate_only: bool = False
+    ) -> list[Acl]:
+        """Atomically delete the ACLs that match any of up to 1,000 filters, and return them.
+
+        An ``Acl`` matches only itself, and ``AclFilter()`` matches all ACLs. The call is not
+        retried after an indeterminate error.
+        """
+        return await _security.delete_acls(self._operation(), filters, validate_only)
+
+    async def list_acls(self, matching: AclFilter | None = None) -> list[Acl]:
+        """Return the ACLs that match a filter, or all ACLs, sorted by principal."""
+        return await _security.list_acls(self._operation(), matching)
+
+    async def check_access(
+        self,
+        principal: str,
+        operation: str,
+        resource_type: str,
+        resource_name: str = "",
+        *,
+        host: str = "",
+    ) -> AccessDecision:
+        """Explain whether the ACLs allow an operation, even if the cluster does not enforce them.
+
+        Without ``host``, the client's IP address, only the ACLs for all addresses apply.
+        """
+        return await _security.check_access(
+            self._operation(),
+            principal=principal,
+            operation=operation,
+            resource_type=resource_type,
+            resource_name=resource_name,
+            host=host,
+        )
+
+    async def alter_quotas(
+        self,
+        entity: QuotaEntity,
+        limits: Mapping[str, float | None],
+        *,
+        validate_only: bool = False,
+    ) -> None:
+        """Change the quotas of one entity atomically. A value of None removes the limit."""
+        await _security.alter_quotas(self._operation(), entity, limits, validate_only)
+
+    async def list_quotas(self) -> dict[QuotaEntity, dict[str, float]]:
+        """Return the limits of each entity that has quotas."""
+        return await _security.list_quotas(self._operation())

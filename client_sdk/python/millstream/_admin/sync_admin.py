@@ -12,7 +12,7 @@ from millstream._client.retry import Random
 
 
 class Admin:
-    """Manages the topics, groups and nodes of a cluster. It is thread-safe.
+    """Manages the topics, groups, nodes and security of a cluster. It is thread-safe.
 
     The constructor connects to the cluster. It raises InvalidConfigError, and UnavailableError or
     TimedOutError if no broker responds. Use the client in a ``with`` statement, or call ``close``.
@@ -89,3 +89,17 @@ class Admin:
 
     list_offsets = blocking(AsyncAdmin.list_offsets)
     delete_records = blocking(AsyncAdmin.delete_records)
+
+    describe_caller = blocking(AsyncAdmin.describe_caller)
+    alter_user = blocking(AsyncAdmin.alter_user)
+    delete_user = blocking(AsyncAdmin.delete_user)
+    list_users = blocking(AsyncAdmin.list_users)
+    create_token = blocking(AsyncAdmin.create_token)
+    revoke_token = blocking(AsyncAdmin.revoke_token)
+    list_tokens = blocking(AsyncAdmin.list_tokens)
+    create_acls = blocking(AsyncAdmin.create_acls)
+    delete_acls = blocking(AsyncAdmin.delete_acls)
+    list_acls = blocking(AsyncAdmin.list_acls)
+    check_access = blocking(AsyncAdmin.check_access)
+    alter_quotas = blocking(AsyncAdmin.alter_quotas)
+    list_quotas = blocking(AsyncAdmin.list_quotas)

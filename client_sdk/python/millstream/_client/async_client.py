@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 import grpc
 import grpc.aio
 
 from millstream._client import methods
+from millstream._client.authenticator import Authenticator
 from millstream._client.clock import Clock, SystemClock, system_random
 from millstream._client.cluster import (
     ClusterCache,
@@ -22,13 +24,14 @@ from millstream._client.credentials import Credentials
 from millstream._client.fork import fork_error, watch_forks
 from millstream._client.methods import DESCRIBE_TOPICS, Method, Q, R
 from millstream._client.reachability import Reachability
-from millstream._client.retry import Attempts, Backoff, Random
+from millstream._client.retry import Attempts, Backoff, Random, is_denial
 from millstream._client.streaming import with_callbacks
 from millstream._client.topic_lookup import TopicLookup, unknown_topic
 from millstream._client.watch import OVERDUE_MS, MetadataWatch
 from millstream._errors import (
     ClientClosedError,
     ForkedError,
+    InvalidConfigError,
     InvalidRequestError,
     MillstreamError,
     TimedOutError,
@@ -36,6 +39,7 @@ from millstream._errors import (
     UnknownSessionError,
     UnknownTopicError,
 )
+from millstream._errors.request import CredentialsPendingError
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
 
@@ -67,6 +71,8 @@ class AsyncClient:
         ``open_channel`` replaces the channels of ``millstream.transport``. ``standby_watch`` keeps
         a second metadata watch open at all times.
         """
+        if open_channel is not None and config.has_credentials:
+            raise InvalidConfigError("a channel from open_channel must send its own credentials")
         self.config = config
         self._open_channel = open_channel or self._open_own_channel
         self.clock = clock or SystemClock()
@@ -75,7 +81,8 @@ class AsyncClient:
         self.random = random or system_random()
         self.cluster = ClusterCache()
         self._credentials = Credentials(config)
-        self.reachability = Reachability(config.bootstrap_servers, self.cluster)
+        self._authenticator = Authenticator(config, self.clock, self.random)
+        self.reachability = Reachability(config, self.cluster)
         self.addresses = AddressBook(
             config.bootstrap_servers,
             self.cluster,
@@ -96,7 +103,7 @@ class AsyncClient:
             clock=self.clock,
             random=self.random,
             channel=self.channel,
-            on_message=self._wake,
+            on_change=self._wake,
         )
         self._standby_watch = standby_watch
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -107,9 +114,9 @@ class AsyncClient:
     async def start(self) -> None:
         """Connect to any broker and fetch the metadata.
 
-        Raises InvalidConfigError if a TLS file cannot be read, and UnavailableError or
-        TimedOutError if no broker responds within default.api.timeout.ms. A failure closes the
-        client.
+        Raises InvalidConfigError if a TLS file or the token file cannot be read,
+        UnauthenticatedError for wrong credentials, and UnavailableError or TimedOutError if no
+        broker responds within default.api.timeout.ms. A failure closes the client.
         """
         try:
             await self.connect(self.config.default_api_timeout_ms)
@@ -121,6 +128,7 @@ class AsyncClient:
         """Like ``start``, but keep connecting in the background after ``timeout_ms``."""
         if self._loop is None:
             self._credentials.context()
+            self._authenticator.start()
             self._refusal = None
             self._loop = asyncio.get_running_loop()
             watch_forks(self)
@@ -130,12 +138,19 @@ class AsyncClient:
         except TimedOutError:
             raise self._why_unreached() from None
 
+    @property
+    def _lacks_token(self) -> bool:
+        pending = isinstance(self.watch.error, CredentialsPendingError)
+        return pending or self._authenticator.is_waiting
+
     def _why_unreached(self) -> MillstreamError:
         """Return the reason why no broker responded.
 
         The error is a new object, because an exception keeps the frames that raise it alive.
         """
         error = self.watch.error
+        if self._authenticator.is_waiting:
+            return CredentialsPendingError("token_callback has not returned a token yet")
         if error is None:
             return TimedOutError(f"no broker responded: {', '.join(self.config.bootstrap_servers)}")
         return type(error)(error.message, details=error.details)
@@ -147,6 +162,7 @@ class AsyncClient:
         if forked or self.left_behind:
             return
         self._wake()
+        self._authenticator.stop()
         await self.watch.stop()
         channels, self._channels = list(self._channels.values()), {}
         for channel, _ in channels:
@@ -205,7 +221,8 @@ class AsyncClient:
     def _open_own_channel(
         self, address: str, options: Sequence[tuple[str, int | str]]
     ) -> grpc.aio.Channel:
-        return Channel(address, options, tls=self._credentials.context())
+        authorize = partial(self._authenticator.authorize, address)
+        return Channel(address, options, tls=self._credentials.context(), authorize=authorize)
 
     def open_stream(
         self,
@@ -352,7 +369,8 @@ class AsyncClient:
     async def wait_until(self, condition: Callable[[], T | None], timeout_ms: int) -> T:
         """Wait until ``condition()`` is not None; it is checked after every metadata change.
 
-        Raises TimedOutError (not indeterminate), or the reason why the client was closed.
+        Raises TimedOutError (not indeterminate), UnauthenticatedError, or the reason why the client
+        was closed.
         """
         deadline_ms = self.now_ms() + timeout_ms
         while True:
@@ -361,6 +379,8 @@ class AsyncClient:
             if found is not None:
                 return found
             left_ms = deadline_ms - self.now_ms()
+            if is_denial(self.watch.error) or (left_ms <= 0 and self._lacks_token):
+                raise self._why_unreached()
             if left_ms <= 0:
                 text = self.reachability.explain("metadata did not arrive in time")
                 if self.watch.error is not None:

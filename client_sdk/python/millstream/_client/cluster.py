@@ -104,6 +104,9 @@ class ClusterChange:
     # True if the cluster was restored from a backup or emptied. All earlier metadata is then
     # invalid, and topics that no longer exist are not listed in ``removed_topics``.
     restored: bool = False
+    # The names of the removed topics that the watch only reports as missing. They may still exist,
+    # if the client has lost the permission to describe them.
+    hidden_topics: frozenset[str] = frozenset()
 
 
 Listener = Callable[[ClusterChange], None]
@@ -212,8 +215,9 @@ class ClusterCache:
         missing = frozenset(
             name for name in message.missing_topics if self._topic_versions.get(name, 0) <= version
         )
+        hidden = missing.intersection(self.topics)
         for name in missing:
-            if name in self.topics:
+            if name in hidden:
                 removed.append(self._drop(self.topics[name], version))
             self.missing[name] = version
         self.version = max(self.version, version)
@@ -231,6 +235,7 @@ class ClusterCache:
                 if not node.fenced and not self.is_alive(node.node_id)
             ),
             restored=restored,
+            hidden_topics=hidden,
         )
         for listener in tuple(self._listeners):
             listener(change)

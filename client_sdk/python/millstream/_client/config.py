@@ -11,7 +11,20 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
 
-from millstream._client.config_values import callable_key, convert, key, unsupported_reason
+from millstream._client.config_values import (
+    callable_key,
+    convert,
+    credential_key,
+    key,
+    unsupported_reason,
+)
+from millstream._client.secrets import (
+    TOKEN_RULE,
+    is_token,
+    is_utf8,
+    masked,
+    plaintext_problem,
+)
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 
@@ -72,11 +85,50 @@ class ClientConfig:
         "freed memory. Has no effect without glibc.",
     )
     security_protocol: str = key(
-        "PLAINTEXT", "PLAINTEXT or SSL.", choices=("PLAINTEXT", "SSL"), upper=True
+        "PLAINTEXT",
+        "SSL and SASL_SSL use TLS. The SASL values also require credentials to be set.",
+        choices=("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"),
+        upper=True,
     )
     ssl_ca_location: str = key("", "PEM file with the trusted certificate authorities (CAs).")
     ssl_certificate_location: str = key("", "File with this client's certificate chain, PEM.")
     ssl_key_location: str = key("", "File with this client's private key, PEM.")
+    username: str = credential_key("User to log in as. Kafka's name is sasl.username.")
+    password: str = credential_key("Password of the user. Kafka's name is sasl.password.")
+    token: str = credential_key("API token, admin token or JWT to log in with.")
+    token_file: str = credential_key("File that contains the token. Changes take effect at once.")
+    token_callback: Callable[[], Any] | None = field(
+        default=None,
+        repr=False,
+        metadata=callable_key(
+            "Plain or async function that returns a token, or a token and its expiry."
+        ),
+    )
+    sasl_mechanism: str = key(
+        "PLAIN",
+        "Accepted for Kafka's configuration files, and has no effect. A password is always sent "
+        "as with PLAIN.",
+        choices=("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"),
+        upper=True,
+    )
+    plaintext_credentials_allow: bool = key(
+        False, "Send credentials without TLS to addresses other than loopback."
+    )
+
+    @property
+    def uses_tls(self) -> bool:
+        """Whether connections are encrypted."""
+        return self.security_protocol in ("SSL", "SASL_SSL")
+
+    @property
+    def has_credentials(self) -> bool:
+        """Whether the client sends a password or a token."""
+        return bool(self.username or self.token or self.token_file or self.token_callback)
+
+    @property
+    def guards_plaintext(self) -> bool:
+        """Whether the client may call only loopback addresses, to protect its credentials."""
+        return self.has_credentials and not (self.uses_tls or self.plaintext_credentials_allow)
 
     @classmethod
     def resolve(cls, mapping: Mapping[str, Any] | None = None, /, **kwargs: Any) -> Self:
@@ -86,6 +138,11 @@ class ClientConfig:
         clients can share one file. As keyword arguments they are an error. Raises
         InvalidConfigError.
         """
+        if mapping and not hasattr(mapping, "items"):
+            raise InvalidConfigError(
+                f"the settings must be a mapping, not {type(mapping).__name__}; to name the "
+                'brokers, write bootstrap_servers="host:port"'
+            )
         given: dict[str, Any] = {}
         for name, value in (mapping or {}).items():
             known = _known_name(cls, name, from_mapping=True)
@@ -103,12 +160,36 @@ class ClientConfig:
         if not self.bootstrap_servers:
             raise InvalidConfigError("bootstrap.servers must name at least one broker")
         tls = self.ssl_ca_location or self.ssl_certificate_location or self.ssl_key_location
-        if tls and self.security_protocol != "SSL":
-            raise InvalidConfigError("the ssl.* settings require security.protocol=SSL")
+        if tls and not self.uses_tls:
+            raise InvalidConfigError("the ssl.* settings require security.protocol=SSL or SASL_SSL")
         if bool(self.ssl_certificate_location) != bool(self.ssl_key_location):
             raise InvalidConfigError(
                 "set both ssl.certificate.location and ssl.key.location, or neither"
             )
+        self._validate_credentials()
+
+    def _validate_credentials(self) -> None:
+        if bool(self.username) != bool(self.password):
+            raise InvalidConfigError("set both username and password, or neither")
+        kinds = ("username", "token", "token_file", "token_callback")
+        given = [dotted(name) for name in kinds if getattr(self, name)]
+        if len(given) > 1:
+            raise InvalidConfigError(f"set only one of {' and '.join(given)}")
+        if self.security_protocol.startswith("SASL") and not given:
+            raise InvalidConfigError(
+                f"security.protocol={self.security_protocol} requires username and password, "
+                "token, token.file or token.callback"
+            )
+        if ":" in self.username:
+            raise InvalidConfigError("username must not contain a colon")
+        if not is_utf8(self.username + self.password):
+            raise InvalidConfigError("username and password must be valid UTF-8")
+        token = self.password if self.username == "token" else self.token
+        if token and not is_token(token):
+            raise InvalidConfigError(f"a token must be {TOKEN_RULE}")
+        for address in self.bootstrap_servers if self.guards_plaintext else ():
+            if problem := plaintext_problem(address):
+                raise InvalidConfigError(problem)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -292,6 +373,11 @@ CLIENTS: Mapping[str, type[ClientConfig]] = {
 # Alternative names that Kafka clients use for settings.
 SYNONYMS = {
     "metadata_broker_list": "bootstrap_servers",
+    "sasl_username": "username",
+    "sasl_password": "password",
+    "sasl_plain_username": "username",
+    "sasl_plain_password": "password",
+    "sasl_mechanisms": "sasl_mechanism",
     "compression_codec": "compression_type",
     "queue_buffering_max_ms": "linger_ms",
     "message_send_max_retries": "retries",
@@ -335,7 +421,7 @@ def _known_name(table: type[ClientConfig], name: str, *, from_mapping: bool = Fa
         raise InvalidConfigError(reason)
     nearest = difflib.get_close_matches(normal, [*own, *SYNONYMS], n=1, cutoff=0.5)
     hint = f"; did you mean {dotted(nearest[0])}?" if nearest else ""
-    raise InvalidConfigError(f"unknown setting {name!r}{hint}")
+    raise InvalidConfigError(f"unknown setting {masked(repr(name))}{hint}")
 
 
 def describe_keys(client: str) -> Iterator[tuple[str, str, str]]:

@@ -4,16 +4,18 @@ Values come from typed keyword arguments, from Kafka-style mappings, or from tex
 every value is a string.
 """
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import Field, field
 from typing import Any
 
+from millstream._client.secrets import masked
 from millstream._errors import InvalidConfigError
 
 _TRUE = frozenset(("true", "1", "yes", "on"))
 _FALSE = frozenset(("false", "0", "no", "off"))
-_ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.%]+\]|[^\s:/\[\]]+):([0-9]{1,5})")
+_ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.%]+\]|[^\s:/@\[\]]+):([0-9]{1,5})")
 
 
 def key(
@@ -40,12 +42,18 @@ def key(
     )
 
 
+def credential_key(documentation: str) -> Any:
+    """Declare a string setting that messages and ``repr`` never show. None means unset."""
+    metadata = {"documentation": documentation, "callable": False, "credential": True}
+    return field(default="", repr=False, metadata=metadata)
+
+
 def callable_key(documentation: str) -> dict[str, Any]:
     """Return the field metadata of a setting whose value is a function or None."""
     return {"documentation": documentation, "callable": True}
 
 
-_SASL = "{} has no meaning here: there is no SASL; use security.protocol=SSL with ssl.* keys"
+_SASL = "{} is not supported: use username and password, token, token.file or token.callback"
 _TRANSACTIONS = "{} is not supported: Millstream has no transactions yet"
 _JKS = "{} has no meaning here: use PEM files with ssl.ca.location and ssl.certificate.location"
 _UNSUPPORTED: tuple[tuple[str, str], ...] = (
@@ -100,6 +108,8 @@ def convert(target: Field[Any], value: Any) -> Any:
     name = target.name.replace("_", ".")
     if rules["callable"]:
         return _callable(name, value)
+    if rules.get("credential"):
+        return _credential(name, value)
     if rules["values"] is not None:
         return _listed(name, rules["values"], value)
     if target.name == "bootstrap_servers":
@@ -115,7 +125,19 @@ def convert(target: Field[Any], value: Any) -> Any:
 def _callable(name: str, value: Any) -> Callable[[Any], bytes] | None:
     if value is None or callable(value):
         return value  # type: ignore[no-any-return]
-    raise InvalidConfigError(f"{name} must be callable, not {value!r}")
+    raise InvalidConfigError(f"{name} must be callable, not {type(value).__name__}")
+
+
+def _credential(name: str, value: Any) -> str:
+    if value is None:
+        return ""
+    if name == "token.file" and isinstance(value, os.PathLike):
+        value = os.fspath(value)
+    if not isinstance(value, str):
+        raise InvalidConfigError(f"{name} must be a string, not {type(value).__name__}")
+    if name == "token.file" and value:
+        return os.path.abspath(value)  # a daemon changes its directory
+    return value.strip() if name == "token" else value
 
 
 def _listed(name: str, values: Mapping[str, Any], value: Any) -> Any:
@@ -172,5 +194,6 @@ def _addresses(value: Any) -> tuple[str, ...]:
                 hint = f"; leave out the scheme {scheme}://"
             elif address.count(":") > 1:
                 hint = "; write IPv6 as [::1]:9092"
-            raise InvalidConfigError(f"bootstrap.servers needs host:port, not {address!r}{hint}")
+            shown = masked(repr(address))
+            raise InvalidConfigError(f"bootstrap.servers needs host:port, not {shown}{hint}")
     return found

@@ -8,6 +8,7 @@ last usable ones stay in use.
 import ssl
 
 from millstream._client.config import ClientConfig
+from millstream._client.secrets import masked
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 
@@ -32,11 +33,14 @@ class Credentials:
         Raises InvalidConfigError if the files are unusable and no earlier version was loaded.
         """
         config = self._config
-        if config.security_protocol != "SSL":
+        if not config.uses_tls:
             return None
-        paths = (config.ssl_ca_location, config.ssl_key_location, config.ssl_certificate_location)
         try:
-            contents = tuple(map(_read, paths))
+            contents = (
+                _read("ssl.ca.location", config.ssl_ca_location),
+                _read("ssl.key.location", config.ssl_key_location),
+                _read("ssl.certificate.location", config.ssl_certificate_location),
+            )
             if self._context is None or contents != self._contents:
                 self._context = _load(config)
                 self._contents = contents
@@ -54,14 +58,16 @@ class Credentials:
         return self._context
 
 
-def _read(path: str) -> bytes | None:
+def _read(setting: str, path: str) -> bytes | None:
     if not path:
         return None
     try:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        raise InvalidConfigError(f"cannot read {path}: {error.strerror}") from None
+        raise InvalidConfigError(
+            f"cannot read {setting} {masked(path)}: {error.strerror}"
+        ) from None
 
 
 def _load(config: ClientConfig) -> ssl.SSLContext:
@@ -84,5 +90,7 @@ def _load(config: ClientConfig) -> ssl.SSLContext:
         else:
             context.load_default_certs()
     except OSError:
-        raise InvalidConfigError(f"{config.ssl_ca_location} contains no certificate") from None
+        raise InvalidConfigError(
+            f"ssl.ca.location {config.ssl_ca_location} contains no certificate"
+        ) from None
     return context

@@ -6,6 +6,7 @@ from typing import Generic, Protocol, TypeVar
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream.v1 import security_service_pb2 as security
 
 
 class Message(Protocol):
@@ -49,6 +50,10 @@ def _metadata(name: str) -> str:
 
 def _group(name: str) -> str:
     return f"/millstream.v1.GroupCoordinatorService/{name}"
+
+
+def _security(name: str) -> str:
+    return f"/millstream.v1.SecurityService/{name}"
 
 
 PRODUCE_PATH = _broker("Produce")
@@ -152,3 +157,52 @@ DESCRIBE_GROUP = Method(
     _group("DescribeGroup"), group.DescribeGroupRequest, group.DescribeGroupResponse
 )
 DELETE_GROUP = Method(_group("DeleteGroup"), group.DeleteGroupRequest, group.DeleteGroupResponse)
+
+DESCRIBE_CALLER = Method(
+    _security("DescribeCaller"), security.DescribeCallerRequest, security.DescribeCallerResponse
+)
+LIST_USERS = Method(_security("ListUsers"), security.ListUsersRequest, security.ListUsersResponse)
+LIST_TOKENS = Method(
+    _security("ListTokens"), security.ListTokensRequest, security.ListTokensResponse
+)
+CREATE_ACLS = Method(
+    _security("CreateAcls"), security.CreateAclsRequest, security.CreateAclsResponse
+)
+LIST_ACLS = Method(_security("ListAcls"), security.ListAclsRequest, security.ListAclsResponse)
+CHECK_ACCESS = Method(
+    _security("CheckAccess"), security.CheckAccessRequest, security.CheckAccessResponse
+)
+ALTER_QUOTAS = Method(
+    _security("AlterQuotas"), security.AlterQuotasRequest, security.AlterQuotasResponse
+)
+LIST_QUOTAS = Method(
+    _security("ListQuotas"), security.ListQuotasRequest, security.ListQuotasResponse
+)
+# A retry could issue a second token, or misreport what the first attempt changed.
+ALTER_USER = Method(
+    _security("AlterUser"), security.AlterUserRequest, security.AlterUserResponse, idempotent=False
+)
+DELETE_USER = Method(
+    _security("DeleteUser"),
+    security.DeleteUserRequest,
+    security.DeleteUserResponse,
+    idempotent=False,
+)
+CREATE_TOKEN = Method(
+    _security("CreateToken"),
+    security.CreateTokenRequest,
+    security.CreateTokenResponse,
+    idempotent=False,
+)
+REVOKE_TOKEN = Method(
+    _security("RevokeToken"),
+    security.RevokeTokenRequest,
+    security.RevokeTokenResponse,
+    idempotent=False,
+)
+DELETE_ACLS = Method(
+    _security("DeleteAcls"),
+    security.DeleteAclsRequest,
+    security.DeleteAclsResponse,
+    idempotent=False,
+)

@@ -1,6 +1,7 @@
 """The keywords of the clients, for editors and type checkers. Written by ``make reference``."""
 
 from collections.abc import Callable, Sequence
+from os import PathLike
 from typing import Any, TypedDict
 
 
@@ -27,7 +28,19 @@ class ClientOptions(TypedDict, total=False):
     ssl_ca_location: str
     ssl_certificate_location: str
     ssl_key_location: str
+    username: str | None
+    password: str | None
+    token: str | None
+    token_file: str | PathLike[str] | None
+    token_callback: Callable[[], Any] | None
+    sasl_mechanism: str
+    plaintext_credentials_allow: bool
     metadata_broker_list: str | Sequence[str]
+    sasl_username: str | None
+    sasl_password: str | None
+    sasl_plain_username: str | None
+    sasl_plain_password: str | None
+    sasl_mechanisms: str
     message_send_max_retries: int
 
 

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from millstream._errors import (
     MillstreamError,
+    PermissionDeniedError,
     TimedOutError,
     UnknownPartitionError,
     UnknownTopicError,
@@ -22,6 +23,15 @@ _ANSWERS = (UnknownTopicError, UnknownPartitionError)
 # The longest pause between attempts to reach a server. It is short, because a restarted server does
 # not announce that it is ready, and an attempt costs only a refused connection.
 PAUSE_MS_MAX = 250
+
+
+#: The pause before a long-running client retries a denied request. Each denial is audited.
+DENIAL_PAUSE_MS = 2_000
+
+
+def is_denial(error: BaseException | None) -> bool:
+    """True for a missing permission, and for credentials that the client cannot replace."""
+    return isinstance(error, PermissionDeniedError) and not error.retriable
 
 
 def pause_ms(base_ms: int, attempts: int) -> int:

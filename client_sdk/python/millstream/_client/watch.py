@@ -21,8 +21,8 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import AddressBook, TopicFilter
 from millstream._client.outage import Outage
 from millstream._client.reachability import Reachability
-from millstream._client.retry import Backoff, Random
-from millstream._errors import MillstreamError, ThrottledError, TimedOutError
+from millstream._client.retry import Backoff, Random, is_denial
+from millstream._errors import MillstreamError, PermissionDeniedError, ThrottledError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.v1 import metadata_service_pb2 as metadata
 
@@ -48,7 +48,7 @@ class _Slot:
 
 
 class MetadataWatch:
-    """Feeds a ``ClusterCache``, and calls ``on_message`` after each message."""
+    """Feeds a ``ClusterCache``, and calls ``on_change`` after each message and rejection."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class MetadataWatch:
         clock: Clock,
         random: Random,
         channel: Callable[[str], grpc.aio.Channel],
-        on_message: Callable[[], None],
+        on_change: Callable[[], None],
     ) -> None:
         self._config = config
         self._cluster = cluster
@@ -69,10 +69,12 @@ class MetadataWatch:
         self._clock = clock
         self._random = random
         self._channel = channel
-        self._on_message = on_message
+        self._notify = on_change
         self.filter = TopicFilter()
         # Why the primary watch last failed; None while it works.
         self.error: MillstreamError | None = None
+        # Receives the error when a broker has rejected credentials that cannot be replaced.
+        self.on_rejected: Callable[[MillstreamError], None] = lambda _: None
         self._outage = Outage()
         self._primary = _Slot()
         self._standby = _Slot()
@@ -165,7 +167,10 @@ class MetadataWatch:
             except (grpc.RpcError, MillstreamError) as error:
                 self.error = self._reachability.error(address, error)
             addresses.failed(address)
-            if addresses.all_failed:
+            if is_denial(self.error):
+                self.on_rejected(self.error)
+                self._notify()
+            elif addresses.all_failed and not isinstance(self.error, PermissionDeniedError):
                 now_ms = self._clock.monotonic_ms()
                 self._outage.goes_on(f"{address}: {self.error.message}", now_ms)
             # A broker that rejects the watch because it has too many must not block the client's
@@ -230,7 +235,7 @@ class MetadataWatch:
                 self._reachability.answered(address)
                 cluster.apply(message)
                 restores = cluster.restores
-                self._on_message()
+                self._notify()
         finally:
             slot.live = False
             overdue.cancel()

@@ -17,7 +17,7 @@ from millstream._client.exit_timeout import exit_timeout
 from millstream._client.malloc import tune_malloc
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
-from millstream._client.retry import Random
+from millstream._client.retry import Random, is_denial
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._consumer.arguments import milliseconds, topics_and_config
 from millstream._consumer.commits import warn_of_failures
@@ -305,19 +305,25 @@ class AsyncConsumer(UnsupportedConsumerNames):
         The default is no time limit.
         """
         out: list[ConsumerRecord] = []
+        has_begun = False
 
         def take() -> bool | None:
+            nonlocal has_begun
+            has_begun = True
             for records in (self._core.delivery.take(num_messages - len(out)) or {}).values():
                 out.extend(records)
             return len(out) >= num_messages or None
 
         try:
             await self._poll(take, milliseconds(timeout))
-        except MillstreamError:
+        except MillstreamError as error:
             if not out:
                 raise  # If there are records, return them. The next call raises the error.
+            if is_denial(error):
+                self._core.denials.add(error)
         except BaseException:
-            self._core.undo_poll()
+            if has_begun:  # otherwise this would undo the previous call
+                self._core.undo_poll()
             raise
         return out
 
@@ -375,6 +381,8 @@ class AsyncConsumer(UnsupportedConsumerNames):
             while True:
                 if self._handling is not None or core.rebalance_events:
                     await self._handle_events()
+                if core.denials.pending:
+                    raise core.denials.take()
                 taken = take()
                 if core.has_effects:
                     self._pump()
@@ -522,8 +530,11 @@ class AsyncConsumer(UnsupportedConsumerNames):
         Raises TimedOutError, or InvalidRequestError if the partition is not assigned.
         """
         await self._connect(None)
-        await self._wait(lambda: self._position_of(partition) is not None)
+        denials = self._core.denials
+        await self._wait(lambda: self._position_of(partition) is not None or bool(denials.pending))
         found = self._position_of(partition)
+        if found is None and denials.pending:
+            raise denials.take()
         if found is None:
             text = self._client.reachability.explain("the position is not known yet")
             raise TimedOutError(text, indeterminate=False)

@@ -177,7 +177,7 @@ class AutoCommit:
         offsets = {}
         for name in names:
             partition = self._fetcher.partitions.get(name)
-            if partition is None or partition.processed is None:
+            if partition is None or partition.processed is None or partition.denied:
                 continue
             if partition.committed is None or partition.processed.offset > partition.committed:
                 offsets[name] = (partition.topic_id, as_commit(partition.processed))

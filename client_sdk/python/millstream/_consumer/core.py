@@ -15,6 +15,7 @@ from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._consumer.commits import AutoCommit, Commits
 from millstream._consumer.delivery import Delivery
+from millstream._consumer.denials import Denials, MissingTopics
 from millstream._consumer.effects import (
     CloseFetch,
     CloseGroup,
@@ -49,6 +50,7 @@ from millstream._group.session import GroupSession
 from millstream._group.types import (
     Assigned,
     CloseStream,
+    Denied,
     Failed,
     FindCoordinator,
     GroupConfig,
@@ -62,7 +64,6 @@ from millstream._group.types import (
 from millstream._loggers import get_logger
 from millstream.v1.broker_service_pb2 import Position
 
-_log = get_logger("millstream")
 _offsets_log = get_logger("millstream.offsets")
 _RESTORED = "the cluster was restored from a backup or emptied"
 
@@ -105,7 +106,13 @@ class ConsumerCore:
         self.fatal: MillstreamError | None = None
         self._cluster = cluster
         self.rebalance_events = RebalanceEvents()
-        self._told_missing: frozenset[str] = frozenset()
+        self.denials = Denials()
+        self.fetcher.on_denied = self.denials.report
+        self.lookups.on_denied = self.starting_offsets.on_denied = self.denials.report
+        self._missing_topics = MissingTopics(cluster, self.denials, config.request_timeout_ms)
+        # Without a group: the partitions of topics that have disappeared. If a topic was only
+        # forbidden for a while, reading continues at the same position.
+        self._vanished: dict[TopicPartition, Partition] = {}
         # Revoked partitions that the application no longer uses, and whose offsets are committed.
         self._releasable: list[list[TopicPartition]] = []
         self._effects: list[Effect] = []
@@ -141,6 +148,7 @@ class ConsumerCore:
             gone = [name for name in self.fetcher.partitions if name.topic not in topics]
             self._end_partitions(gone)
             subscription.seen_topics &= topics
+            self._vanished = {n: p for n, p in self._vanished.items() if n.topic in topics}
             self._read_all(now_ms)
         self._changed = True
 
@@ -167,6 +175,8 @@ class ConsumerCore:
         self.subscription = Subscription()
         self.rebalance_events.clear()
         self.fatal = None
+        self.denials.pending.clear()
+        self._vanished.clear()
         self._changed = True
 
     def revoke_all(self) -> RebalanceEvent | None:
@@ -191,7 +201,6 @@ class ConsumerCore:
         """Apply newer metadata."""
         if change.restored:
             self._restart_after_restore(now_ms)
-        self._warn_of_missing_topics(change)
         self.fetcher.leaders_changed(now_ms, self._find_source)
         if self.subscription.mode is Mode.ASSIGNED:
             self._find_topic_ids(now_ms)
@@ -200,6 +209,7 @@ class ConsumerCore:
                 gone = [
                     n for n, p in self.fetcher.partitions.items() if p.topic_id == topic.topic_id
                 ]
+                self._vanished.update((name, self.fetcher.partitions[name]) for name in gone)
                 self._end_partitions(gone)
                 self.subscription.seen_topics.discard(topic.name)
             self._read_all(now_ms)
@@ -218,6 +228,7 @@ class ConsumerCore:
         if self.subscription.mode is Mode.ALL:
             self._lost(list(before))
             self.subscription.seen_topics.clear()
+            self._vanished.clear()
         elif self.subscription.mode is Mode.ASSIGNED:
             self._end_partitions(before)
             for name, old in before.items():
@@ -227,15 +238,12 @@ class ConsumerCore:
             {name: old.topic_id for name, old in before.items() if old.topic_id}
         )
 
-    def _warn_of_missing_topics(self, change: ClusterChange) -> None:
-        """Warn once about each subscribed or assigned topic that does not exist."""
+    def _missing_topic_names(self) -> set[str]:
+        """Return the subscribed or assigned topics that the watch reports as missing."""
+        if not self._cluster.missing:
+            return set()
         used = {*self.subscription.topics, *(name.topic for name in self.fetcher.partitions)}
-        for name in sorted((change.missing_topics & used) - self._told_missing):
-            _log.warning(
-                "no topic is named %r; the consumer will read it as soon as it is created", name
-            )
-        self._told_missing |= change.missing_topics
-        self._told_missing -= {topic.name for topic in change.topics}
+        return used.intersection(self._cluster.missing)
 
     def _find_topic_ids(self, now_ms: int) -> None:
         """Set the topic ids of assigned partitions. A recreated topic's positions are reset."""
@@ -275,7 +283,10 @@ class ConsumerCore:
                     continue
                 partition = self.fetcher.assign(name, topic.topic_id)
                 added.append(name)
-                if topic_name in seen:
+                old = self._vanished.pop(name, None)
+                if old is not None and old.topic_id == topic.topic_id and old.position is not None:
+                    self.fetcher.seek(partition, old.position)
+                elif topic_name in seen:
                     self.starting_offsets.look_up(partition, EARLIEST, now_ms)
                 else:
                     self.starting_offsets.begin(partition, now_ms)
@@ -467,6 +478,7 @@ class ConsumerCore:
             self.group.next_tick_ms(),
             self.lookups.next_tick_ms(),
             self.starting_offsets.next_tick_ms(),
+            self._missing_topics.next_tick_ms(),
             self.fetcher.next_retry_ms(),
             self.commits.next_tick_ms(),
             self.auto_commit.next_tick_ms(),
@@ -507,6 +519,8 @@ class ConsumerCore:
         ):
             if call is not None:
                 self._effects.append(call)
+        missing = self._missing_topic_names()
+        self._effects += self._missing_topics.take(missing, now_ms, as_member=self._is_member)
         self.fetcher.assign_streams(now_ms, self._find_source)
         for session in self.fetcher.unopened():
             self._stream_count += 1
@@ -554,6 +568,8 @@ class ConsumerCore:
                             error.message,
                         )
                         self._lost(list(partitions))
+                    case Denied(error):
+                        self.denials.report(error, now_ms)
                     case Failed(error):
                         self.fatal = error
             self._changed = True

@@ -7,6 +7,7 @@ from typing import Any
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import ClusterChange, NodeInfo
+from millstream._client.retry import is_denial
 from millstream._consumer.core import ConsumerCore
 from millstream._consumer.effects import (
     Call,
@@ -46,6 +47,7 @@ class Driver:
     def start(self) -> None:
         """Start, and carry out the core's pending effects."""
         self._running = True
+        self._client.watch.on_rejected = self._on_rejected
         self._core.mark_changed()
         self.pump()
 
@@ -84,6 +86,10 @@ class Driver:
                 self._end(self._groups.pop(stream_id), flush=False)
                 error = UnavailableError(f"the coordinator at {coordinator.address} was fenced")
                 self._core.group.broken(stream_id, error, self._client.now_ms())
+
+    def _on_rejected(self, error: MillstreamError) -> None:
+        self._core.denials.report(error, self._client.now_ms())
+        self._on_update()
 
     def _set_timer(self) -> None:
         if self._timer is not None:
@@ -182,7 +188,9 @@ class Driver:
             else:
                 self._on_update()
 
-        def broken(_: MillstreamError) -> None:
+        def broken(error: MillstreamError) -> None:
+            if is_denial(error):
+                core.denials.report(error, client.now_ms())
             self._fetches.pop(stream_id, None)
             core.fetch_broken(stream_id, client.now_ms())
             self.pump()

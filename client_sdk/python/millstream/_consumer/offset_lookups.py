@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
-from millstream._client.retry import pause_ms
+from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
 from millstream._consumer.effects import Call
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._errors.base import MakeError
@@ -34,8 +34,11 @@ class _Lookup:
     deadline_ms: int | None
     found: Found
     retry_at_ms: int
+    is_wanted: Callable[[], bool]
     attempts: int = 0
     under_way: bool = False
+    # True after a denial. One forbidden topic fails a whole request, so topics are then separated.
+    isolated: bool = False
 
 
 class OffsetLookups:
@@ -46,6 +49,8 @@ class OffsetLookups:
         self._backoff_ms = backoff_ms
         self._call_timeout_ms = call_timeout_ms
         self._lookups: list[_Lookup] = []
+        # Receives the error of a denied lookup that will be retried, and the time.
+        self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
 
     def add(
         self,
@@ -55,9 +60,15 @@ class OffsetLookups:
         found: Found,
         now_ms: int,
         deadline_ms: int | None = None,
+        is_wanted: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Look up an offset. The topic name is used if the topic id is empty."""
-        self._lookups.append(_Lookup(partition, topic_id, position, deadline_ms, found, now_ms))
+        """Look up an offset. The topic name is used if the topic id is empty.
+
+        A denied lookup is retried for as long as ``is_wanted`` returns True.
+        """
+        self._lookups.append(
+            _Lookup(partition, topic_id, position, deadline_ms, found, now_ms, is_wanted)
+        )
 
     def fail_all(self, error: MillstreamError) -> None:
         """Fail all pending lookups."""
@@ -81,6 +92,8 @@ class OffsetLookups:
         ][:_QUERIES_MAX]
         if not due:
             return None
+        if any(lookup.isolated for lookup in due):
+            due = [lookup for lookup in due if lookup.partition.topic == due[0].partition.topic]
         for lookup in due:
             lookup.under_way = True
         request = pb.ListOffsetsRequest(
@@ -121,6 +134,11 @@ class OffsetLookups:
             error = self._make_error(answer.error, answer.message, answer.retry)
         if error is None:
             self._end(lookup, answer, None)
+        elif is_denial(error) and not lookup.isolated:
+            lookup.isolated = True
+        elif is_denial(error) and lookup.is_wanted():
+            lookup.retry_at_ms = now_ms + DENIAL_PAUSE_MS
+            self.on_denied(error, now_ms)
         elif error.retriable:
             delay_ms = pause_ms(self._backoff_ms, lookup.attempts)
             lookup.attempts += 1

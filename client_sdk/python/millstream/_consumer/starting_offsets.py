@@ -3,10 +3,11 @@
 This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
+from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._consumer.effects import Call
 from millstream._consumer.offset_lookups import EARLIEST, LATEST, OffsetLookups
 from millstream._errors import MillstreamError, NoCommittedOffsetError, OffsetOutOfRangeError
@@ -39,6 +40,8 @@ class StartingOffsets:
         self._reset_policy = reset_policy
         self._backoff_ms = backoff_ms
         self._call_timeout_ms = call_timeout_ms
+        # Receives the error of a denied request, and the time.
+        self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
         # Partitions that wait for their committed offset.
         self._wanted: dict[TopicPartition, Partition] = {}
         self._under_way = False
@@ -122,6 +125,10 @@ class StartingOffsets:
         partition.seeks += 1
         seek = partition.seeks
 
+        def is_wanted() -> bool:
+            is_current = partition.seeks == seek and partition.phase is Phase.AWAITING
+            return is_current and not partition.revoked
+
         def found(
             answer: broker_service_pb2.OffsetAnswer | None, error: MillstreamError | None
         ) -> None:
@@ -134,7 +141,9 @@ class StartingOffsets:
             else:
                 self._fetcher.seek(partition, OffsetAndEpoch(answer.offset))
 
-        self._lookups.add(partition.name, partition.topic_id, position, found, now_ms)
+        self._lookups.add(
+            partition.name, partition.topic_id, position, found, now_ms, is_wanted=is_wanted
+        )
 
     def forget(self, name: TopicPartition) -> None:
         """Cancel the lookup for a partition that was unassigned or has received a position."""
@@ -167,6 +176,9 @@ class StartingOffsets:
                 self._start(waiting, response.offsets, now_ms)
             elif error is not None and error.retriable:
                 self._retry_at_ms = now_ms + max(self._backoff_ms, error.retry_after_ms)
+            elif error is not None and is_denial(error):
+                self._retry_at_ms = now_ms + DENIAL_PAUSE_MS
+                self.on_denied(error, now_ms)
             elif error is not None:
                 for partition in waiting:
                     self._wanted.pop(partition.name, None)

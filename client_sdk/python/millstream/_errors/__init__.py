@@ -11,7 +11,8 @@ i indeterminate (the change may have happened), f fatal (this client can no long
     |    UnsupportedError, PermissionDeniedError, UnauthenticatedError, InternalTopicError,
     |    UnknownSessionError, VersionConflictError[r], UnknownNodeError, NodeInUseError,
     |    ElectionNotNeededError, EligibleLeadersNotAvailableError[r],
-    |    NoReassignmentInProgressError, InvalidReplicaAssignmentError, QuerySyntaxError
+    |    NoReassignmentInProgressError, InvalidReplicaAssignmentError, QuerySyntaxError,
+    |    UnknownCredentialError
     +- PlacementError
     |    UnknownTopicError[mr], UnknownPartitionError[mr], NotLeaderError[mr],
     |    LeaderNotAvailableError[mr], FencedLeaderEpochError[mr], UnknownLeaderEpochError[mr],
@@ -86,6 +87,7 @@ from millstream._errors.request import (
     RequestTooLargeError,
     TopicAlreadyExistsError,
     UnauthenticatedError,
+    UnknownCredentialError,
     UnknownNodeError,
     UnknownSessionError,
     UnsupportedCodecError,
@@ -113,7 +115,7 @@ __all__ = [
     "QuorumUnavailableError", "RecordTooLargeError", "RequestError", "RequestTooLargeError",
     "ServerError", "StaleMemberEpochError", "StaleNodeEpochError", "StorageError", "ThrottledError",
     "TimedOutError", "TopicAlreadyExistsError", "UnauthenticatedError", "UnavailableError",
-    "UnknownGroupError",
+    "UnknownCredentialError", "UnknownGroupError",
     "UnknownLeaderEpochError", "UnknownMemberError", "UnknownNodeError", "UnknownPartitionError",
     "UnknownProducerError", "UnknownSessionError", "UnknownTopicError", "UnreleasedInstanceError",
     "UnsupportedAssignorError", "UnsupportedCodecError", "UnsupportedError", "VersionConflictError",

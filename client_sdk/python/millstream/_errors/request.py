@@ -1,6 +1,13 @@
 """Errors for invalid requests; the complete tree is in ``_errors``."""
 
+import re
+
 from millstream._errors.base import MillstreamError
+
+_DENIAL = re.compile(
+    r"(?P<principal>User:.+?) does not have the permission (?P<operation>[A-Z_]+) on (?:the )?"
+    r"(?P<resource_type>topic|group|cluster)(?: (['\"])(?P<resource>.*)\4)?"
+)
 
 
 class RequestError(MillstreamError):
@@ -83,15 +90,46 @@ class UnsupportedError(RequestError):
 
 
 class PermissionDeniedError(RequestError):
-    """The caller is not allowed to make this call."""
+    """The caller lacks a permission; see `principal`, `operation`, `resource_type`, `resource`."""
 
     code = "PERMISSION_DENIED"
 
+    @property
+    def principal(self) -> str | None:
+        """The caller, such as ``"User:orders"``."""
+        return self._detail("principal")
+
+    @property
+    def operation(self) -> str | None:
+        """The missing permission, such as ``"WRITE"``."""
+        return self._detail("operation")
+
+    @property
+    def resource_type(self) -> str | None:
+        """``"topic"``, ``"group"`` or ``"cluster"``."""
+        return self._detail("resource_type")
+
+    @property
+    def resource(self) -> str | None:
+        """The name of the topic or group."""
+        return self._detail("resource")
+
+    def _detail(self, name: str) -> str | None:
+        """The result for a single partition has no details, only the message."""
+        denial = _DENIAL.search(self.message)
+        return self.details.get(name, None if denial is None else denial[name])
+
 
 class UnauthenticatedError(PermissionDeniedError):
-    """A proxy in front of the brokers could not authenticate the caller."""
+    """The credentials are missing, wrong, expired or revoked, or would be sent without TLS."""
 
     code = "UNAUTHENTICATED"
+
+
+class CredentialsPendingError(UnauthenticatedError):
+    """The client is obtaining another token. Applications see this as UnauthenticatedError."""
+
+    retriable = True
 
 
 class InternalTopicError(RequestError):
@@ -112,6 +150,12 @@ class VersionConflictError(RequestError):
 
     code = "VERSION_CONFLICT"
     retriable = True
+
+
+class UnknownCredentialError(RequestError):
+    """The user, password or API token that was to be removed does not exist."""
+
+    code = "UNKNOWN_CREDENTIAL"
 
 
 class UnknownNodeError(RequestError):

@@ -12,11 +12,14 @@ from google.rpc import error_details_pb2, status_pb2
 
 from millstream import _errors
 from millstream._errors import MillstreamError
+from millstream._errors.request import CredentialsPendingError
 from millstream.v1 import errors_pb2
 
 DOMAIN = "millstream.dev"
 _PREFIX = "ERROR_REASON_"
 _DETAILS_KEY = "grpc-status-details-bin"
+#: A trailer that the client adds to a call whose retry will use another token.
+CREDENTIALS_PENDING_KEY = "millstream-credentials-pending"
 _ADVICE = {
     name.removeprefix("RETRY_ADVICE_"): number for name, number in errors_pb2.RetryAdvice.items()
 }
@@ -85,13 +88,15 @@ def from_status(error: BaseException) -> MillstreamError:
     if isinstance(error, MillstreamError):
         return error
     details: Any = getattr(error, "trailing_metadata", lambda: None)() or ()
+    text: Any = getattr(error, "details", lambda: None)()
+    if any(key == CREDENTIALS_PENDING_KEY for key, _ in details):
+        return CredentialsPendingError(str(text))
     for key, value in details:
         if key == _DETAILS_KEY:
             found = _from_rich_status(value)
             if found is not None:
                 return found
     status: Any = getattr(error, "code", lambda: None)()
-    text: Any = getattr(error, "details", lambda: None)()
     return from_code(_CODE_BY_STATUS.get(status, "UNAVAILABLE"), str(text or error))
 
 

@@ -12,7 +12,7 @@ from struct import Struct
 from typing import Any
 
 from millstream._client.offsets import TopicPartition
-from millstream._client.retry import pause_ms
+from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
 from millstream._errors import (
     CorruptBatchError,
     LogTruncatedError,
@@ -75,6 +75,8 @@ class Fetcher:
         self.changed = False
         # True if a session may have credit to grant.
         self.credit_due = False
+        # Receives the error of a denied partition, and the time.
+        self.on_denied: Callable[[MillstreamError, int], None] = lambda error, now_ms: None
         self._by_key: dict[PartitionKey, Partition] = {}
         self._limits = limits
         # No further batch is added to a delivery once its uncompressed payloads have this size.
@@ -288,7 +290,7 @@ class Fetcher:
             if entry.error:
                 self._failed(partition, session, entry, now_ms)
             else:
-                partition.attempts = 0
+                partition.attempts, partition.denied = 0, False
                 self._node_retry.pop(session.node_id, None)
 
     def _buffer(self, partition: Partition, push: Push) -> None:
@@ -313,6 +315,12 @@ class Fetcher:
         if error.retriable:
             partition.avoid(session.node_id, now_ms + AVOID_MS)
             self._retry_later(partition, now_ms, error.retry_after_ms)
+            return
+        if is_denial(error):
+            error.details["resource"] = partition.name.topic  # the message may have only its id
+            partition.denied = True
+            self._retry_later(partition, now_ms, DENIAL_PAUSE_MS)
+            self.on_denied(error, now_ms)
             return
         partition.buffer.append(Failure(error))
         # Fetch nothing until the application gets the error.

@@ -144,6 +144,8 @@ class Partition:
         self.paused = False
         # True if the partition is being revoked, so that no more of its records are delivered.
         self.revoked = False
+        # True if the last fetch was denied, so that a commit would be denied too.
+        self.denied = False
         self.session: FetchSession | None = None
         self.token = 0
         self.leader_epoch: int | None = None

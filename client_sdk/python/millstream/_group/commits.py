@@ -189,6 +189,23 @@ class CommitQueue:
             self._sent = None
             ticket.fail(error)
 
+    def fail_topic(self, topic: str, error: MillstreamError) -> bool:
+        """Fail the waiting offsets of a topic, given by name or hexadecimal id.
+
+        Returns True if there were any.
+        """
+        found = False
+        for ticket in tuple(self._waiting):
+            for name, (topic_id, _) in tuple(ticket.offsets.items()):
+                if topic in (name.topic, topic_id.hex()):
+                    found = True
+                    del ticket.offsets[name]
+                    ticket.errors[name] = error
+            if not ticket.offsets:
+                self._waiting.remove(ticket)
+                ticket.finish({})
+        return found
+
     def expire(self, now_ms: int) -> bool:
         """Fail commits whose deadline has passed. Returns True if one of them was in flight."""
         tickets = [*self._waiting, *([self._sent] if self._sent is not None else [])]

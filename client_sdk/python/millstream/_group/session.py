@@ -12,6 +12,9 @@ A partition is revoked in three steps. First, it disappears from the assignment 
 the owner of this object lets the application finish, commits, and calls ``released``. Finally, the
 member immediately sends a heartbeat without the partition.
 
+The coordinator rejects a subscription that names a forbidden topic. The member then joins without
+that topic, and regularly tries to add it again. Joining again causes no rebalance.
+
 This module does no I/O. It receives the monotonic time as ``now_ms``, and ``take`` returns the
 effects to carry out.
 """
@@ -19,8 +22,8 @@ effects to carry out.
 from collections.abc import Iterable
 
 from millstream._client.offsets import TopicPartition
-from millstream._client.retry import pause_ms
-from millstream._errors import MillstreamError, UnknownMemberError
+from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
+from millstream._errors import MillstreamError, PermissionDeniedError, UnknownMemberError
 from millstream._errors.base import MakeError
 from millstream._group.commits import (
     CommitQueue,
@@ -36,6 +39,7 @@ from millstream._group.types import (
     REJOIN_CODES,
     TRANSITIONS,
     Assigned,
+    Denied,
     Failed,
     FindCoordinator,
     GroupConfig,
@@ -49,6 +53,8 @@ from millstream._group.types import (
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
 _ACTIVE = (GroupState.FINDING_COORDINATOR, GroupState.JOINING, GroupState.JOINED)
+# How long a forbidden topic stays out of the subscription.
+_EXCLUSION_MS = 5_000
 
 
 class GroupSession:
@@ -62,7 +68,10 @@ class GroupSession:
         self.commits = CommitQueue(config.backoff_ms, make_error)
         self._ownership = Ownership()
         self._lease = Lease(config.session_timeout_ms, config.heartbeat_interval_ms)
+        self._subscribed: frozenset[str] = frozenset()
+        # The subscribed topics without the forbidden ones, and when to add those again.
         self._topics: frozenset[str] = frozenset()
+        self._include_at_ms: int | None = None
         self._pattern = ""
         self._outbox = Outbox()
         self._join_correlation_id = 0
@@ -85,7 +94,8 @@ class GroupSession:
     def subscribe(self, topics: Iterable[str], pattern: str, now_ms: int) -> None:
         """Join the group, or stay in it, with these topics and those that match the pattern."""
         changed_pattern = pattern != self._pattern
-        self._topics, self._pattern = frozenset(topics), pattern
+        self._topics = self._subscribed = frozenset(topics)
+        self._pattern, self._include_at_ms = pattern, None
         if self.state is GroupState.LEAVING:
             # The coordinator has received the leave, so the new member need not wait for its
             # response.
@@ -238,7 +248,10 @@ class GroupSession:
             if now_ms >= self._lease.answer_due_ms:
                 self._reconnect(now_ms)
             elif self.state is GroupState.JOINED:
-                if now_ms >= self._lease.heartbeat_at_ms:
+                if self._include_at_ms is not None and now_ms >= self._include_at_ms:
+                    self._topics, self._include_at_ms = self._subscribed, None
+                    self._send_heartbeat(now_ms)
+                elif now_ms >= self._lease.heartbeat_at_ms:
                     self._send_heartbeat(now_ms)
                 self._send_commit(now_ms)
         if self.commits.expire(now_ms) and self.state is GroupState.JOINED:
@@ -270,7 +283,7 @@ class GroupSession:
         if self.state in (GroupState.JOINED, GroupState.JOINING):
             times.append(self._lease.answer_due_ms)
         if self.state is GroupState.JOINED:
-            times += [self._lease.heartbeat_at_ms, self.commits.retry_at_ms]
+            times += [self._lease.heartbeat_at_ms, self.commits.retry_at_ms, self._include_at_ms]
         if not self.polling and self.state in _ACTIVE:
             times.append(self._polled_at_ms + self.config.poll_interval_ms_max)
         return min((time for time in times if time is not None), default=None)
@@ -308,12 +321,30 @@ class GroupSession:
             self._forget_member()
         self._go(GroupEvent.BROKEN)
         delay_ms = pause_ms(self.config.backoff_ms, self._attempts)
-        if error is None or (error.code in REJOIN_CODES and self._attempts == 0):
+        if isinstance(error, PermissionDeniedError) and is_denial(error):
+            delay_ms = self._denied(error, now_ms)
+        elif error is None or (error.code in REJOIN_CODES and self._attempts == 0):
             delay_ms = 0
         elif error.retry_after_ms:
             delay_ms = max(delay_ms, error.retry_after_ms)
         self._attempts += 1
         self._retry_at_ms = now_ms + delay_ms
+
+    def _denied(self, error: PermissionDeniedError, now_ms: int) -> int:
+        """Leave out the forbidden topic, if possible. Returns the delay before the next join."""
+        self._outbox.put(Denied(error))
+        topic = error.resource if error.resource_type == "topic" else None
+        if topic is not None:
+            had_offsets = self.commits.fail_topic(topic, error)
+            if topic in self._topics and (self._pattern or len(self._topics) > 1):
+                self._topics -= {topic}
+                self._include_at_ms = now_ms + _EXCLUSION_MS
+                return 0
+            if had_offsets:
+                return 0
+            self._topics, self._include_at_ms = self._subscribed, None
+        self.commits.fail_all(error)
+        return DENIAL_PAUSE_MS
 
     def _refuse(self, error: MillstreamError) -> None:
         self._lose(error)

@@ -71,8 +71,6 @@ FATAL_CODES = frozenset(
         "GROUP_FULL",
         "INVALID_GROUP_ID",
         "UNSUPPORTED_ASSIGNOR",
-        "PERMISSION_DENIED",
-        "UNAUTHENTICATED",
         "UNSUPPORTED",
         "INVALID_REQUEST",
     }
@@ -157,6 +155,21 @@ class Failed:
     error: MillstreamError
 
 
+@dataclass(frozen=True, slots=True)
+class Denied:
+    """The member lacks a permission or valid credentials. It keeps trying."""
+
+    error: MillstreamError
+
+
 Output = (
-    FindCoordinator | OpenStream | SendToGroup | CloseStream | Assigned | Revoking | Lost | Failed
+    FindCoordinator
+    | OpenStream
+    | SendToGroup
+    | CloseStream
+    | Assigned
+    | Revoking
+    | Lost
+    | Failed
+    | Denied
 )

@@ -193,8 +193,15 @@ class Accumulator:
             self.intake.forget(info.name)
 
     def forget(self, topic: str) -> None:
-        """Drop the queues of a topic."""
-        del self.topics[topic]
+        """Drop the queues of a topic, but keep its sequence numbers.
+
+        Even a topic that seems deleted may return: a client cannot see a forbidden topic.
+        """
+        queues = self.topics.pop(topic)
+        for queue in queues.partitions:
+            if queue.next_sequence:
+                place = queues.info.topic_id, queue.number
+                self.sequences[place] = queue.producer, queue.next_sequence
         self.intake.forget(topic)
 
     def forget_unused(self, now_ms: int) -> list[str]:
@@ -206,11 +213,6 @@ class Accumulator:
             if queues.used_ms < limit_ms and all(queue.idle for queue in queues.partitions)
         ]
         for name in old:
-            queues = self.topics[name]
-            for queue in queues.partitions:
-                if queue.next_sequence:
-                    place = queues.info.topic_id, queue.number
-                    self.sequences[place] = queue.producer, queue.next_sequence
             self.forget(name)
         return old
 

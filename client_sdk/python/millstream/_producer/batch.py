@@ -183,6 +183,7 @@ class Batch:
         "parts",
         "payload",
         "seen",
+        "throttled",
         "timestamps",
         "topic",
         "values",
@@ -221,6 +222,8 @@ class Batch:
         self.indeterminate = False
         # Why the last attempt failed.
         self.last_failure: MillstreamError | None = None
+        # The quota because of which the leader has delayed the batch.
+        self.throttled: MillstreamError | None = None
         # True if the batch was definitely not appended, and needs a new producer epoch to be sent.
         self.needs_new_epoch = False
         # True if the batch was first sent before the cluster was restored from a backup or emptied.

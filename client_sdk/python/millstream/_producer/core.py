@@ -9,7 +9,7 @@ from millstream._client.clock import Clock
 from millstream._client.cluster import ClusterCache
 from millstream._client.config import ProducerConfig
 from millstream._client.retry import Random
-from millstream._errors import BufferFullError, UnsupportedCodecError
+from millstream._errors import BufferFullError, MillstreamError, UnsupportedCodecError
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
 from millstream._producer.intake import Append, HeadersInput, Intake, Place
@@ -39,6 +39,7 @@ class ProducerCore:
         except CodecError as error:
             raise UnsupportedCodecError(str(error)) from None
         self.config = config
+        self._clock = clock
         self.accumulator = Accumulator(config, clock, random)
         self.sender = Sender(config, self.accumulator, cluster, random)
         self._failed_before = 0
@@ -104,9 +105,16 @@ class ProducerCore:
         failed, self._failed_before = self.sender.failed - self._failed_before, self.sender.failed
         return Flushed(sum(batch.size for batch in self.sender.pending()), failed)
 
+    def throttled(self) -> MillstreamError | None:
+        """Return the quota that a broker has recently reported as exceeded."""
+        return self.sender.throttled(self._clock.monotonic_ms())
+
     def buffer_full(self) -> BufferFullError:
         """Return the error that a send raises when buffer.memory is exhausted."""
-        return BufferFullError(
+        text = (
             f"the buffer is full: {self.accumulator.buffered} bytes are unacknowledged, and "
             f"buffer.memory is {self.config.buffer_memory}"
         )
+        if (quota := self.throttled()) is None:
+            return BufferFullError(text)
+        return BufferFullError(f"{text}; {quota.message}", details=quota.details)

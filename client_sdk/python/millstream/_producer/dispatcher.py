@@ -6,17 +6,21 @@ side waits for the other.
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from operator import methodcaller
 
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import ClusterChange
 from millstream._client.fork import fork_error, watch_forks
+from millstream._client.retry import is_denial
 from millstream._client.watch import OVERDUE_MS
 from millstream._errors import (
     ClientClosedError,
     MillstreamError,
     TimedOutError,
+    UnauthenticatedError,
     UnavailableError,
     UnknownTopicError,
 )
@@ -25,6 +29,7 @@ from millstream._producer.call import ProduceCall
 from millstream._producer.core import ProducerCore
 from millstream._producer.partition_queue import TopicQueues
 from millstream._producer.receipt import settled, unsettled
+from millstream._producer.sender import deleted_topic
 from millstream._producer.stream import ProduceStream
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1.broker_service_pb2 import ProduceResponse
@@ -49,7 +54,7 @@ class Dispatcher:
         self._sender.on_done = on_done
         self._streams: dict[int, ProduceStream] = {}
         self._allocating: asyncio.Task[None] | None = None
-        # Lookups, by name, of the topics that have pending records after a restore.
+        # Lookups, by name, of the topics that have pending records and may no longer exist.
         self._confirming: dict[str, asyncio.Task[None]] = {}
         # True while ``send_due`` is about to run.
         self._scheduled = False
@@ -71,6 +76,17 @@ class Dispatcher:
         """
         self.loop = asyncio.get_running_loop()
         await self._client.start()
+        self._client.cluster.subscribe(self._on_cluster_change)
+
+    async def start_without_login(self) -> None:
+        """Like ``start``, but keep logging in after the credentials were rejected or late."""
+        self.loop = asyncio.get_running_loop()
+        try:
+            with suppress(UnauthenticatedError):
+                await self._client.connect(self._core.config.default_api_timeout_ms)
+        except BaseException:
+            await self._client.close()
+            raise
         self._client.cluster.subscribe(self._on_cluster_change)
 
     async def close(self, timeout: float | None) -> None:
@@ -216,7 +232,7 @@ class Dispatcher:
             (self._streams.get(call.node_id) or self._open_stream(call.node_id)).put(call)
         if not calls and sender.needs_producer_id and self._allocating is None:
             self._allocating = asyncio.create_task(self._allocate())
-        if self._client.cluster.restores:
+        if self._client.cluster.restores or self._client.cluster.missing:
             self._confirm_topics()
         if sender.wake_at_ms is not None:
             self._wake_by(sender.wake_at_ms, now_ms)
@@ -266,7 +282,7 @@ class Dispatcher:
             self._client.cluster.nodes[node_id].address,
             encode=methodcaller("encode", core.acks, core.wait_ms, core.codec),
             on_written=self._written if core.config.acks == 0 else None,
-            on_response=self._on_response,
+            on_response=partial(self._on_response, node_id),
             on_broken=lambda stream, error: self._on_broken(node_id, stream, error),
         )
         return stream
@@ -276,8 +292,11 @@ class Dispatcher:
         if self._accumulator.active:
             self.schedule()
 
-    def _on_response(self, response: ProduceResponse) -> None:
-        self._sender.on_response(response, self._client.now_ms())
+    def _on_response(self, node_id: int, response: ProduceResponse) -> None:
+        now_ms = self._client.now_ms()
+        self._sender.on_response(response, now_ms)
+        if response.exceeded_quota:
+            self._sender.on_throttled(node_id, response, now_ms)
         if self._accumulator.active:
             self.schedule()
 
@@ -295,11 +314,25 @@ class Dispatcher:
         self.schedule()
 
     def _confirm_topics(self) -> None:
-        """Look up the topics with pending records after a restore, which may have removed them."""
+        """Look up the topics with pending records that a restore or an ACL may have removed."""
         for queue in tuple(self._accumulator.active):
             queues = queue.topic
-            if queues.unconfirmed and queues.name not in self._confirming:
-                self._confirming[queues.name] = asyncio.create_task(self._confirm(queues))
+            if (queues.unconfirmed or queues.missing) and queues.name not in self._confirming:
+                look_up = self._explain_missing if queues.missing else self._confirm
+                self._confirming[queues.name] = asyncio.create_task(look_up(queues))
+
+    async def _explain_missing(self, queues: TopicQueues) -> None:
+        """Fail the records of a topic that the watch lacks, as deleted or as forbidden."""
+        try:
+            await self._client.topic(queues.name)
+        except MillstreamError as error:
+            deleted = isinstance(error, UnknownTopicError)
+            final = deleted or not error.retriable
+            if final and queues.missing and self._accumulator.topics.get(queues.name) is queues:
+                self._sender.drop_topic(queues, deleted_topic(queues.name) if deleted else error)
+                self.memory_freed()
+        finally:
+            del self._confirming[queues.name]
 
     async def _confirm(self, queues: TopicQueues) -> None:
         """Create the topic if necessary, as a first send does.
@@ -323,7 +356,10 @@ class Dispatcher:
                 methods.ALLOCATE_PRODUCER_ID, metadata.AllocateProducerIdRequest()
             )
         except MillstreamError as error:
-            if not error.retriable:
+            if is_denial(error):  # later records may be allowed
+                self._sender.fail_pending(error)
+                self.memory_freed()
+            elif not error.retriable:
                 self._sender.fail_all(error)
                 self.memory_freed()
         else:

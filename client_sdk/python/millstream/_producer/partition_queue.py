@@ -88,7 +88,7 @@ class PartitionQueue:
 class TopicQueues:
     """The partitions of one topic."""
 
-    __slots__ = ("deleted", "info", "name", "partitions", "unconfirmed", "used_ms")
+    __slots__ = ("deleted", "info", "missing", "name", "partitions", "unconfirmed", "used_ms")
 
     def __init__(self, info: TopicInfo) -> None:
         self.name = info.name
@@ -100,6 +100,8 @@ class TopicQueues:
         self.deleted: MillstreamError | None = None
         # True from a restore until the restored cluster describes a topic of this name.
         self.unconfirmed = False
+        # True while it is unknown whether a topic that the watch lacks is deleted or forbidden.
+        self.missing = False
 
     def update(self, info: TopicInfo) -> bool:
         """Apply newer metadata, and return True if the number of partitions has changed.

@@ -281,7 +281,11 @@ def _call_and_log(function: Callable[[Receipt], object], receipt: Receipt) -> No
 
 
 def unsettled(text: str, batches: Sequence[Batch]) -> TimedOutError:
-    """Return the error for a wait that timed out, with the cause of the last failed attempt."""
+    """Return the error for a wait that timed out, with the exceeded quota or the cause of the last
+    failed attempt."""
+    for batch in batches:
+        if not batch.done and (quota := batch.throttled) is not None:
+            return TimedOutError(f"{text}, because {quota.message}", details=quota.details)
     failures = [batch.last_failure for batch in batches if not batch.done and batch.last_failure]
     if not failures:
         return TimedOutError(text)

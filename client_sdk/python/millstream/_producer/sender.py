@@ -29,7 +29,9 @@ from millstream._client.config import ProducerConfig
 from millstream._client.retry import Backoff, Random
 from millstream._errors import (
     MillstreamError,
+    PermissionDeniedError,
     PurgedError,
+    ThrottledError,
     TimedOutError,
     UnknownPartitionError,
     UnknownTopicError,
@@ -47,6 +49,8 @@ from millstream.v1 import broker_service_pb2, errors_pb2
 _REQUEST_BYTES_TARGET = 256 * 1024
 # How many sequences of forgotten topics to keep. Beyond this, a new epoch resets all sequences.
 _SEQUENCES_MAX = 10_000
+# How long a broker's notice about a quota is valid. It is repeated every second during a delay.
+_THROTTLED_MS = 5_000
 _OK = errors_pb2.ERROR_REASON_UNSPECIFIED
 _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
 # A newer broker may report a durability that is not in this table.
@@ -89,6 +93,8 @@ class Sender:
         self.flushing = 0
         # The time at which `collect` must next be called, or None if no timer is needed.
         self.wake_at_ms: int | None = None
+        # The last notice about an exceeded quota, and when it expires.
+        self._throttled: tuple[MillstreamError | None, int] = None, 0
 
     # ---- sending
 
@@ -119,7 +125,7 @@ class Sender:
         if queue.topic.deleted is not None:
             self.fail_queue(queue, queue.topic.deleted)  # appended during the deletion
             return
-        if queue.topic.unconfirmed:
+        if queue.topic.unconfirmed or queue.topic.missing:
             return
         if queue.number >= len(queue.topic.info.partitions):
             self.fail_queue(queue, _lost_partition(queue))  # appended during the change
@@ -235,7 +241,25 @@ class Sender:
                     indeterminate=result.indeterminate,
                     retry_after_ms=result.retry_after_ms,
                 )
+                if isinstance(error, PermissionDeniedError):
+                    error.details["resource"] = queue.topic.name  # the message may have only its id
                 self._attempt_failed(queue, batch, error, now_ms)
+
+    def on_throttled(
+        self, node_id: int, response: broker_service_pb2.ProduceResponse, now_ms: int
+    ) -> None:
+        """Remember that a node delays its batches because of a quota, to explain later timeouts."""
+        error = ThrottledError(response.quota_message, details={"quota": response.exceeded_quota})
+        self._throttled = error, now_ms + _THROTTLED_MS
+        for queue in tuple(self._accumulator.active):
+            if queue.number < len(queue.topic.info.partitions) and queue.leader_id == node_id:
+                for batch in queue.batches():
+                    batch.throttled = error
+
+    def throttled(self, now_ms: int) -> MillstreamError | None:
+        """Return the quota that a broker has recently reported as exceeded. This is thread-safe."""
+        error, until_ms = self._throttled
+        return error if now_ms < until_ms else None
 
     def on_broken(self, node_id: int, error: MillstreamError, now_ms: int) -> None:
         """Handle a broken stream. Its batches in flight may or may not have been appended."""
@@ -282,6 +306,8 @@ class Sender:
         if batch.before_restore and isinstance(error, SEQUENCE_ERRORS):
             batch.indeterminate = False
         batch.last_failure = error
+        if not isinstance(error, TimedOutError):  # a quota explains only a timeout
+            batch.throttled = None
         earlier = queue.in_flight[: queue.in_flight.index(batch)]
         outcome = outcome_of(
             batch,
@@ -418,6 +444,10 @@ class Sender:
         self.fatal = error
         self._accumulator.refuse(lambda: type(error)(error.message, details=error.details))
         self._accumulator.ended = True
+        self.fail_pending(error)
+
+    def fail_pending(self, error: MillstreamError) -> None:
+        """Fail all pending batches."""
         for queue in list(self._accumulator.active):
             self.fail_queue(queue, error)
 
@@ -436,7 +466,8 @@ class Sender:
         self._accumulator.close_drafts(queue)
         for batch in queue.batches():
             unsure = batch.indeterminate or batch.outstanding
-            self._finish(queue, batch, type(error)(error.message, indeterminate=unsure))
+            own = type(error)(error.message, indeterminate=unsure, details=error.details)
+            self._finish(queue, batch, own)
         queue.sealed.clear()
         queue.outstanding = 0
         queue.retrying = False
@@ -487,12 +518,21 @@ class Sender:
             self._on_restore()
         for info in change.removed_topics:
             queues = self._accumulator.topics.get(info.name)
-            if queues is not None and queues.info.topic_id == info.topic_id:
-                self.drop_topic(queues, UnknownTopicError(f"the topic {info.name!r} was deleted"))
+            if queues is None or queues.info.topic_id != info.topic_id:
+                continue
+            has_records = not all(queue.idle for queue in queues.partitions)
+            if has_records and info.name in change.hidden_topics:
+                queues.missing = True
+            else:
+                self.drop_topic(queues, deleted_topic(info.name))
         for info in change.topics:
             queues = self._accumulator.topics.get(info.name)
-            if queues is not None and (queues.unconfirmed or queues.info.topic_id == info.topic_id):
-                queues.unconfirmed = False
+            if queues is None:
+                continue
+            if queues.missing and queues.info.topic_id != info.topic_id:
+                self.drop_topic(queues, deleted_topic(info.name))
+            elif queues.unconfirmed or queues.info.topic_id == info.topic_id:
+                queues.unconfirmed = queues.missing = False
                 for queue in queues.partitions[len(info.partitions) :]:
                     self.fail_queue(queue, _lost_partition(queue))
                 self._accumulator.update(queues, info)
@@ -501,7 +541,7 @@ class Sender:
     def _on_restore(self) -> None:
         self.new_epoch_due = self._new_id_due = self._config.idempotent
         for queues in self._accumulator.topics.values():
-            queues.unconfirmed = True
+            queues.unconfirmed, queues.missing = True, False
         for queue in tuple(self._accumulator.active):
             for batch in queue.in_flight:
                 batch.before_restore = True
@@ -520,6 +560,11 @@ class Sender:
                 queue.retry_at_ms = 0
 
 
+def deleted_topic(name: str) -> MillstreamError:
+    """Return the error for the pending records of a deleted topic."""
+    return UnknownTopicError(f"the topic {name!r} was deleted")
+
+
 def _lost_partition(queue: PartitionQueue) -> MillstreamError:
     return UnknownPartitionError(
         f"{queue.topic.name} has no partition {queue.number} since the cluster was restored from a"
@@ -533,6 +578,8 @@ def _expired(batch: Batch) -> MillstreamError:
     If the broker rejected every attempt, its reason is more helpful than a timeout.
     """
     text, last = "the record was not acknowledged within delivery.timeout.ms", batch.last_failure
+    if (quota := batch.throttled) is not None:
+        return TimedOutError(f"{text}, because {quota.message}", details=quota.details)
     if last is None:
         return TimedOutError(text)
     if batch.indeterminate:

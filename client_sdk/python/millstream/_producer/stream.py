@@ -8,6 +8,7 @@ import grpc
 
 from millstream._client.async_client import AsyncClient
 from millstream._client.methods import PRODUCE_PATH
+from millstream._client.retry import is_denial
 from millstream._client.streaming import RequestQueue, read_responses
 from millstream._errors import ClientClosedError, MillstreamError, UnavailableError
 from millstream._producer.call import ProduceCall
@@ -68,7 +69,9 @@ class ProduceStream:
         finally:
             self._stream.cancel()
             reason = self._reason or error
-            self._on_broken(self, reason if reason.retriable else _retriable(reason))
+            self._on_broken(
+                self, reason if reason.retriable or is_denial(reason) else _retriable(reason)
+            )
 
 
 def _retriable(error: MillstreamError) -> MillstreamError:

@@ -70,7 +70,7 @@ class Producer(UnsupportedProducerNames):
         if thread is None:
             self._thread.begin(self._dispatcher.start())
         else:  # The thread's owner may retry, so a failure must not stop the thread.
-            thread.run(self._dispatcher.start())
+            thread.run(self._dispatcher.start_without_login())
         watch_forks(self)
         watch_exit(self)
 
@@ -357,3 +357,8 @@ def _records(batches: list[Batch]) -> int:
 def connection_error(producer: Producer) -> MillstreamError | None:
     """Return the error that keeps a producer from reaching the cluster, or None."""
     return producer._dispatcher.connection_error
+
+
+def exceeded_quota(producer: Producer) -> MillstreamError | None:
+    """Return the quota because of which a broker has recently delayed the producer, or None."""
+    return producer._core.throttled()

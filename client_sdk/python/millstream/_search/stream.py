@@ -49,6 +49,7 @@ class SearchStream:
         self._silence: asyncio.Timeout | None = None
         self._is_fenced = False
         self._has_responded = False
+        self._call_has_responded = False
         self._unsupported: set[str] = set()
         client.cluster.subscribe(self._on_cluster_change)
 
@@ -70,8 +71,10 @@ class SearchStream:
                 error = self._classified(failure)
             self._addresses.failed(self._address)
             delay_ms = attempts.delay_ms(error, client.now_ms(), idempotent=True)
-            # The watch reports a cluster that cannot be reached.
-            if self._addresses.all_failed and client.watch.error is None and not has_warned:
+            # The watch reports a cluster that cannot be reached. A broker may end a working call
+            # to make the client retry the call, for example after a change of the ACLs.
+            is_rejected = client.watch.error is None and not self._call_has_responded
+            if self._addresses.all_failed and is_rejected and not has_warned:
                 has_warned = True
                 _log.warning("no broker can serve the search, retrying: %s", error.message)
             await asyncio.sleep(delay_ms / 1000)
@@ -80,7 +83,7 @@ class SearchStream:
         if response is None:
             self.state.check_complete()
             return None
-        self._has_responded = True
+        self._has_responded = self._call_has_responded = True
         self._addresses.answered()
         client.reachability.answered(self._address)
         return self.state.take(response)
@@ -131,6 +134,7 @@ class SearchStream:
     def _open(self) -> None:
         self._cancel()
         self._address, self._is_fenced = self._addresses.current(), False
+        self._call_has_responded = False
         multicallable: Any = self._client.channel(self._address).unary_stream(
             _PATH,
             request_serializer=pb.SearchRequest.SerializeToString,

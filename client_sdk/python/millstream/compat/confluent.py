@@ -7,7 +7,7 @@
 
 As in confluent-kafka, messages have accessor methods (``msg.value()``), errors are values
 (``msg.error()``), and clients take a mapping of Kafka settings. A failed call raises
-``KafkaException``. Transactions, SASL and statistics are not supported.
+``KafkaException``. Transactions and statistics are not supported.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -18,6 +18,7 @@ from typing import Any, Self
 
 import millstream
 from millstream import MillstreamError, OffsetAndMetadata
+from millstream._client.config import SYNONYMS
 
 TIMESTAMP_NOT_AVAILABLE, TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME = 0, 1, 2
 OFFSET_BEGINNING, OFFSET_END, OFFSET_STORED, OFFSET_INVALID = -2, -1, -1000, -1001
@@ -32,12 +33,16 @@ class KafkaError:
     _ALL_BROKERS_DOWN = -187
     _TIMED_OUT = -185
     _QUEUE_FULL = -184
+    _AUTHENTICATION = -169
     UNKNOWN = -1
     OFFSET_OUT_OF_RANGE = 1
     UNKNOWN_TOPIC_OR_PART = 3
     LEADER_NOT_AVAILABLE = 5
     MSG_SIZE_TOO_LARGE = 10
     UNKNOWN_MEMBER_ID = 25
+    TOPIC_AUTHORIZATION_FAILED = 29
+    GROUP_AUTHORIZATION_FAILED = 30
+    CLUSTER_AUTHORIZATION_FAILED = 31
     TOPIC_ALREADY_EXISTS = 36
     INVALID_REQUEST = 42
 
@@ -46,6 +51,9 @@ class KafkaError:
 
     def code(self) -> int:
         """Return Kafka's error code, or UNKNOWN if Kafka has no equivalent."""
+        if self.cause.code == "PERMISSION_DENIED":
+            kind = getattr(self.cause, "resource_type", None)
+            return _DENIAL_CODES.get(kind or "", self.CLUSTER_AUTHORIZATION_FAILED)
         return _CODES.get(self.cause.code, self.UNKNOWN)
 
     def name(self) -> str:
@@ -89,6 +97,11 @@ _CODES = {
     "UNKNOWN_MEMBER": KafkaError.UNKNOWN_MEMBER_ID,
     "TOPIC_ALREADY_EXISTS": KafkaError.TOPIC_ALREADY_EXISTS,
     "INVALID_REQUEST": KafkaError.INVALID_REQUEST,
+    "UNAUTHENTICATED": KafkaError._AUTHENTICATION,
+}
+_DENIAL_CODES = {
+    "topic": KafkaError.TOPIC_AUTHORIZATION_FAILED,
+    "group": KafkaError.GROUP_AUTHORIZATION_FAILED,
 }
 
 
@@ -104,6 +117,17 @@ def _as_kafka() -> Iterator[None]:
         raise  # confluent-kafka raises it too
     except MillstreamError as error:
         raise KafkaException(KafkaError(error)) from error
+
+
+def _settings_of(config: Mapping[str, Any] | None, more: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge the settings, and convert ``oauth_cb`` to ``token_callback``."""
+    settings = {**(config or {}), **more}
+    argument = settings.pop("sasl.oauthbearer.config", None)
+    callback = settings.pop("oauth_cb", None)
+    if callback is not None:
+        # A principal and extensions may follow the token and its expiry.
+        settings["token_callback"] = lambda: tuple(callback(argument)[:2])
+    return settings
 
 
 class TopicPartition:
@@ -206,7 +230,7 @@ class Producer:
     """A producer with the API of ``confluent_kafka.Producer``."""
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
-        self._settings = {**(config or {}), **more}
+        self._settings = _settings_of(config, more)
         self._on_delivery: OnDelivery | None = self._settings.pop("on_delivery", None)
         with _as_kafka():
             self._client = millstream.Producer.from_config(self._settings)
@@ -308,7 +332,7 @@ class Consumer:
     """A consumer with the API of ``confluent_kafka.Consumer``."""
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
-        self._settings = {**(config or {}), **more}
+        self._settings = _settings_of(config, more)
         own = dict(self._settings)
         # If this is false, only the offsets passed to `store_offsets` are committed.
         store = str(own.pop("enable.auto.offset.store", True)).lower() != "false"
@@ -556,7 +580,8 @@ class AdminClient:
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         known = {field.name for field in fields(millstream.AdminConfig)}
-        given = {**(config or {}), **more}
+        known |= {other for other, name in SYNONYMS.items() if name in known}
+        given = _settings_of(config, more)
         # The settings of a producer or consumer are accepted too.
         self._config = {
             name: value for name, value in given.items() if name.replace(".", "_") in known

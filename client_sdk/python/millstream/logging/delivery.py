@@ -9,17 +9,19 @@ from typing import Any
 
 from millstream._client.clock import Real
 from millstream._client.loop_thread import LoopThread
+from millstream._client.token_callback import SharedCallback
 from millstream._errors import (
     BufferFullError,
     CorruptBatchError,
     InvalidRequestError,
     MillstreamError,
+    PermissionDeniedError,
     RecordTooLargeError,
     TimedOutError,
 )
 from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt
-from millstream._producer.sync_producer import Producer, connection_error
+from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
 from millstream.logging.shortening import shorten
 from millstream.logging.trouble import Trouble
@@ -54,6 +56,10 @@ class Delivery:
             "default_api_timeout_ms": int(BLOCK_S * 1000),
             "max_block_ms": int(BLOCK_S * 1000),
         }
+        # During an outage, the producer is replaced about once a second.
+        for name, value in options.items():
+            if name.replace(".", "_") == "token_callback" and value is not None:
+                self._options[name] = SharedCallback(value)
         self._trouble = trouble
         self._loop = _new_loop()
         self._producer: Producer | None = None
@@ -85,6 +91,11 @@ class Delivery:
             return connection_error(self._producer) or self.error
         return self.error
 
+    @property
+    def exceeded_quota(self) -> MillstreamError | None:
+        """The quota that slows the delivery down, if there is one."""
+        return None if self._producer is None else exceeded_quota(self._producer)
+
     def start(self) -> None:
         """Start the producer's thread. Raises RuntimeError if Python cannot start threads."""
         self._loop.start()
@@ -109,7 +120,9 @@ class Delivery:
             self._retries.clear()
             if not self._unsent:
                 self.error = None
-            elif self.error is not None and self._producer is not None:
+            elif self._producer is not None and not isinstance(
+                self.error, PermissionDeniedError | None
+            ):
                 self.close()  # the producer may have failed fatally, so replace it
                 self._loop = _new_loop()
         queues = (self._retries, self._sent, self._unsent)

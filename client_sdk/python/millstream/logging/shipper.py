@@ -5,13 +5,14 @@ import os
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
+from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._errors import UnavailableError
 from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
@@ -36,7 +37,7 @@ class ShipperConfig:
     key: bytes
     #: Formats the lines that the shipper adds itself.
     formatter: logging.Formatter
-    producer_options: Mapping[str, Any]
+    producer_options: Mapping[str, Any] = field(repr=False)  # they may hold a secret
     linger_s: float
     memory_bytes: int
     spool: Path | None
@@ -208,7 +209,7 @@ class Shipper:
             state = self._step()
             self._release_flushes()
             if state is _State.FAILED:
-                self._pause(_RETRY_S)
+                self._pause(DENIAL_PAUSE_MS / 1000 if is_denial(self._delivery.error) else _RETRY_S)
             elif state is _State.DELIVERED and not self._flushes:
                 self._pause(self._gather_until_s - Real.monotonic())
             elif state is _State.IDLE and self._stop_when_idle:
@@ -296,6 +297,8 @@ class Shipper:
             self._dropped_before = self._queue.dropped
             limit = "memory_bytes is" if self._spool is None else "the spool and memory_bytes are"
             text = f"dropping log lines because {limit} used up ({self._dropped_before} so far)"
+            if (quota := self._delivery.exceeded_quota) is not None:
+                text += f"; {quota.message}"
             self._trouble.note("dropped", text)
 
     def _notice(self) -> Line:
@@ -310,12 +313,12 @@ class Shipper:
         return Real.monotonic() - self._progress_at_s >= _STALL_S + self._config.linger_s
 
     def _is_safe_in_outage(self) -> bool:
-        """True if no broker accepts a connection, and all lines are in the spool."""
+        """True if the cluster is unreachable or denies access, and all lines are in the spool."""
         if self._spool is None or self.in_memory or not self._delivery.is_busy:
             return False
         # A producer that was connected reports only timeouts. It may be waiting for a failover.
         error = self._delivery.cause if self._is_stalled() else self._delivery.error
-        return isinstance(error, UnavailableError)
+        return isinstance(error, UnavailableError) or is_denial(error)
 
     def _release_flushes(self) -> None:
         safe = self._is_safe_in_outage()

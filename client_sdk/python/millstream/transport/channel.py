@@ -24,6 +24,8 @@ from millstream.transport.windows import HeldBytes
 
 _S = grpc.ChannelConnectivity
 Options = Sequence[tuple[str, Any]]
+#: Passes a new call to the given function, now or later, or fails the call.
+Authorize = Callable[[ClientCall, Callable[[ClientCall], None]], None]
 _USER_AGENT = "millstream-transport"
 _NO_SETTINGS_HINT = (
     "the peer sent no HTTP/2 settings, so the address may be the Kafka port or the admin port "
@@ -42,10 +44,14 @@ class Channel(grpc.aio.Channel):
         *,
         tls: ssl.SSLContext | None = None,
         server_name: str | None = None,
+        metadata: Metadata = (),
+        authorize: Authorize | None = None,
     ) -> None:
         """``options`` have gRPC's names. With ``tls``, the server's certificate must have
-        ``server_name``, by default the host of the address."""
+        ``server_name``, by default the host of the address. ``metadata`` is sent with every
+        call, and ``authorize`` adds credentials to every call."""
         settings = dict(options)
+        self._authorize = authorize
         self._address = address
         self._host, self._port = split_address(address)
         self._tls = tls
@@ -56,6 +62,7 @@ class Channel(grpc.aio.Channel):
         self._idle_timer: asyncio.TimerHandle | None = None
         agents = (settings.get("grpc.primary_user_agent"), _USER_AGENT)
         self._user_agent = " ".join(agent for agent in agents if agent).encode()
+        self._fields = metadata_fields(tuple(metadata))
         self._limits = Limits(
             message_bytes_max=settings.get("grpc.max_receive_message_length", 4 * 1024 * 1024),
             keepalive_s=settings.get("grpc.keepalive_time_ms", 0) / 1000,
@@ -95,6 +102,7 @@ class Channel(grpc.aio.Channel):
                 (b"te", b"trailers"),
                 (b"content-type", b"application/grpc"),
                 (b"user-agent", self._user_agent),
+                *self._fields,
             ]
         )
 
@@ -189,6 +197,12 @@ class Channel(grpc.aio.Channel):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
             self._idle_timer = None
+        if self._authorize is None or self._state is _S.SHUTDOWN:
+            self._dispatch(call)
+        else:
+            self._authorize(call, self._dispatch)
+
+    def _dispatch(self, call: ClientCall) -> None:
         # Failures are deferred until the caller has the call object. Otherwise its first write
         # would find the call finished.
         if self._state is _S.SHUTDOWN:

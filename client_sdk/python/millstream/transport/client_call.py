@@ -13,7 +13,13 @@ import grpc
 
 from millstream.transport.client_connection import ClientConnection
 from millstream.transport.frames import ErrorCode
-from millstream.transport.header_fields import Fields, metadata_of, read_status, timeout_field
+from millstream.transport.header_fields import (
+    Fields,
+    encode_secret,
+    metadata_of,
+    read_status,
+    timeout_field,
+)
 from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
 
@@ -27,6 +33,10 @@ _CODE_BY_RESET = {
     ErrorCode.ENHANCE_YOUR_CALM: _S.RESOURCE_EXHAUSTED,
     ErrorCode.INADEQUATE_SECURITY: _S.PERMISSION_DENIED,
 }
+
+
+#: Receives the server's status, or OK for the headers of a response. Returns more trailers.
+OnResponse = Callable[[grpc.StatusCode, str], Fields]
 
 
 class CallChannel(Protocol):
@@ -77,6 +87,7 @@ class ClientCall:
         self._answered = _Flag(self._loop)
         self._ended = _Flag(self._loop)
         self._callbacks: list[Callable[[Any], None]] = []
+        self._on_response: OnResponse | None = None
         self._feeding: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._deadline_s: float | None = None
@@ -92,6 +103,12 @@ class ClientCall:
             self._feeding = self._loop.create_task(self._feed(request))
 
     # From the channel and the connection
+
+    def authorize(self, header: str, on_response: OnResponse) -> None:
+        """Set the ``authorization`` header, unless it is empty, before the call is connected."""
+        if header:
+            self._block += encode_secret(b"authorization", header.encode())
+        self._on_response = on_response
 
     def connected(self, connection: ClientConnection) -> None:
         """Open the call's stream on a connection, and send the request if there is one."""
@@ -114,15 +131,19 @@ class ClientCall:
             if self._initial is None:
                 self._initial = []
             code, details = read_status(fields)
-            self._end(code, details, fields)
+            self._end(code, details, fields + self._responded(code, details))
         elif self._initial is None:
             found = dict(fields)
             if found.get(b":status") != b"200":
                 code, details = read_status(fields)
-                self._give_up(code, details)
+                self._give_up(code, details, self._responded(code, details))
                 return
+            self._responded(_S.OK, "")
             self._initial = fields
             self._answered.set()
+
+    def _responded(self, code: grpc.StatusCode, details: str) -> Fields:
+        return [] if self._on_response is None else self._on_response(code, details)
 
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``."""
@@ -143,18 +164,18 @@ class ClientCall:
         """Handle a stream that ended without trailers, and therefore without a status."""
         self.headers_received([], end_stream=True)
 
-    def fail(self, code: grpc.StatusCode, details: str) -> None:
+    def fail(self, code: grpc.StatusCode, details: str, trailing: Fields | None = None) -> None:
         """Fail the call locally with this status."""
-        self._give_up(code, details)
+        self._give_up(code, details, trailing)
 
     def _deadline_passed(self) -> None:
         self._give_up(_S.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
-    def _give_up(self, code: grpc.StatusCode, details: str) -> None:
+    def _give_up(self, code: grpc.StatusCode, details: str, trailing: Fields | None = None) -> None:
         if self._status is None:
             if self._connection is not None and self._stream is not None:
                 self._connection.give_up(self._stream, ErrorCode.CANCEL)
-            self._end(code, details, [])
+            self._end(code, details, trailing or [])
 
     def _end(self, code: grpc.StatusCode, details: str, trailing: Fields) -> None:
         if self._status is not None:

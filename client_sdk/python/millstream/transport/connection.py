@@ -125,6 +125,7 @@ class Connection(asyncio.BufferedProtocol):
         self._kept = 0
         # Streams that were closed locally while the peer may still send on them, newest last.
         self._abandoned: dict[int, None] = {}
+        self._abandoned_max = _ABANDONED_MAX
         # An incomplete header block: its stream id, its END_STREAM flag and its bytes so far.
         self._block: tuple[int, bool, bytearray] | None = None
         self._settings_seen = False
@@ -229,7 +230,7 @@ class Connection(asyncio.BufferedProtocol):
     def abandon(self, stream_id: int) -> None:
         """Ignore the frames of a stream that may still be in flight."""
         self._abandoned[stream_id] = None
-        if len(self._abandoned) > _ABANDONED_MAX:
+        if len(self._abandoned) > self._abandoned_max:
             del self._abandoned[next(iter(self._abandoned))]
 
     # Frames

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
 from millstream.transport.server_call import FindHandler
+from millstream.transport.strangers import Anonymous, Strangers
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 
@@ -23,6 +24,14 @@ class Request:
     fields: Fields
     peer: str
     auth_context: Mapping[str, Iterable[bytes]]
+    # Set if the server requires a login, and the connection has not logged in.
+    anonymous: Anonymous | None = None
+
+    def bytes_max(self, limits: Limits) -> int:
+        """Return the size limit of the body, or 0 if the body is discarded."""
+        if self.anonymous is not None:
+            return self.anonymous.bytes_max
+        return limits.request_bytes_max(self.path.decode("latin-1"))
 
 
 class Exchange(Protocol):
@@ -48,6 +57,13 @@ Answer = Callable[[Request, Exchange], Coroutine[Any, Any, None]]
 
 class Accepted(asyncio.BufferedProtocol):
     """The interface that a server needs from an accepted connection."""
+
+    _peer = ""
+
+    @property
+    def peer(self) -> str:
+        """The peer's address, as a gRPC peer string. Empty until the protocol is known."""
+        return self._peer
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
         """Return the tasks of the running handlers."""
@@ -75,8 +91,10 @@ class Web(Protocol):
         share: Share,
         answer: Answer,
         on_lost: Callable[[Accepted], None],
+        strangers: Strangers | None,
     ) -> Accepted:
-        """Create the server side of an HTTP/1.1 connection."""
+        """Create the server side of an HTTP/1.1 connection. ``strangers`` is None unless the server
+        requires a login."""
 
     def close(self) -> None:
         """Release all resources, because the server has stopped."""

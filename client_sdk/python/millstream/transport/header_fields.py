@@ -17,6 +17,7 @@ from urllib.parse import unquote_to_bytes
 import grpc
 from hpack import Decoder
 from hpack.exceptions import HPACKError, OversizedHeaderListError
+from hpack.table import HeaderTable
 
 from millstream.transport.frames import ConnectionFault, ErrorCode
 
@@ -70,6 +71,11 @@ def encode_fields(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
     return bytes(out)
 
 
+def encode_secret(name: bytes, value: bytes) -> bytes:
+    """Encode a field that no proxy may index either (RFC 7541, section 6.2.3)."""
+    return b"\x10" + encode_fields([(name, value)])[1:]
+
+
 def _put_string(out: bytearray, text: bytes) -> None:
     size = len(text)
     if size < 127:
@@ -84,11 +90,20 @@ def _put_string(out: bytearray, text: bytes) -> None:
     out += text
 
 
+class _CopyingTable(HeaderTable):
+    """The decoder adds views of a header block to its dynamic table. Each of up to 128 entries
+    would keep a whole block in memory."""
+
+    def add(self, name: bytes, value: bytes) -> None:
+        super().add(bytes(name), bytes(value))
+
+
 class FieldDecoder:
     """Decodes the header blocks of one direction of a connection, in order."""
 
     def __init__(self) -> None:
         self._decoder = Decoder(max_header_list_size=_DECODED_BYTES_MAX)
+        self._decoder.header_table = _CopyingTable()
 
     def decode(self, block: bytes) -> Fields:
         """Decode the next header block. Raises ConnectionFault."""

@@ -37,7 +37,7 @@ class Http2Exchange:
             connection.peer_stream_window,
             connection.window,
             connection.limits.stream_window,
-            BodyReader(connection.limits.request_bytes_max(request.path.decode("latin-1"))),
+            BodyReader(request.bytes_max(connection.limits)),
             connection.remove,
             connection.listeners,
         )

@@ -40,9 +40,11 @@ class Intake:
         """``parse`` handles at most the given number of frames, and returns the remaining bytes for
         its next call."""
         self.share = share
-        self._transport = transport
+        self.transport = transport
         self._window = window
-        self._parse = parse
+        self.parse = parse
+        self.always_reads_little = False
+        self._held = False
         #: Input that waits for a round of the time budget.
         self.unparsed = b""
         self.paused = False
@@ -55,12 +57,14 @@ class Intake:
         """Return True if the next read should take at most ``SMALL_READ_BYTES``."""
         window = self._window
         pressed = self.share.budget.behind or window.held.bytes > _HELD_BYTES_MAX
-        return pressed and window.bytes - window.unread < SMALL_READ_BYTES // 2
+        return self.always_reads_little or (
+            pressed and window.bytes - window.unread < SMALL_READ_BYTES // 2
+        )
 
     def received(self, data: memoryview) -> None:
         """Parse the input now, or stop reading until a round has parsed it."""
         budget = self.share.budget
-        if self.unparsed:
+        if self.unparsed or self._held:
             self.unparsed += data
             return
         now_s = self._loop.time()
@@ -73,13 +77,29 @@ class Intake:
         else:
             self._defer(bytes(data))
 
+    def hold(self) -> None:
+        """Stop reading and parsing until ``release``. Called from within ``parse``."""
+        self._held = True
+        self._pause()
+
+    def release(self) -> None:
+        """Continue with the input that has waited since ``hold``."""
+        self._held = False
+        if self.unparsed:
+            self.share.run_soon(self._parse_deferred)
+        else:
+            self._resume()
+
     def close(self) -> None:
         """Drop the unparsed input, because the connection has been closed."""
-        self.unparsed = b""
+        self.unparsed, self._held = b"", False
         self._resume()
 
     def _parse_some(self, data: memoryview) -> None:
-        while rest := self._parse(data, _FRAMES_PER_STEP):
+        while rest := self.parse(data, _FRAMES_PER_STEP):
+            if self._held:
+                self.unparsed = rest
+                return
             # Leave the rest unparsed, because calls that wait to start need much more memory than
             # their frames.
             if self.share.budget.behind or self.share.budget.time_is_up():
@@ -111,16 +131,16 @@ class Intake:
             self._resume()
 
     def _pause(self) -> None:
-        if not self.paused and not self._transport.is_closing():
+        if not self.paused and not self.transport.is_closing():
             self.paused, self._paused_s = True, self._loop.time()
-            self._transport.pause_reading()
+            self.transport.pause_reading()
 
     def _resume(self) -> None:
         self._window.on_read = None
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self.paused and not self.unparsed:
+        if self.paused and not (self.unparsed or self._held):
             self.paused, self._resumed_s = False, self._loop.time()
-            if not self._transport.is_closing():
-                self._transport.resume_reading()
+            if not self.transport.is_closing():
+                self.transport.resume_reading()

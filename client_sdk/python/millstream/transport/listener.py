@@ -9,6 +9,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TypeVar
 
+from millstream.transport.lobby import Lobby
 from millstream.transport.peers import address_of
 from millstream.transport.resolver import split_address
 
@@ -41,6 +42,7 @@ class Listener:
         self._sockets: list[socket.socket] = []
         # The tasks that accept connections or set them up.
         self._tasks: set[asyncio.Task[None]] = set()
+        self._lobby: Lobby | None = None
         self.port = self._bind(address)
 
     def _bind(self, address: str) -> int:
@@ -73,10 +75,16 @@ class Listener:
         return port
 
     def start(
-        self, new_connection: Callable[[], _Connection], on_failed: Callable[[_Connection], None]
+        self,
+        new_connection: Callable[[], _Connection],
+        on_failed: Callable[[_Connection], None],
+        lobby: Lobby | None = None,
     ) -> None:
         """Start accepting connections. ``on_failed`` is called with each connection that could not
-        be set up."""
+        be set up. With a ``lobby``, a connection is set up only when there is space for it."""
+        self._lobby = lobby
+        if lobby is not None and self._tls is not None:
+            lobby.allow_for_tls()
         for listener in self._sockets:
             self._spawn(self._accept(listener, partial(self._greet, new_connection, on_failed)))
 
@@ -99,8 +107,10 @@ class Listener:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                self._spawn(greet((await loop.sock_accept(listener))[0]))
-                for _ in range(_ACCEPTED_TOGETHER - 1):
+                first = (await loop.sock_accept(listener))[0]
+                count = await self._wait_for_space(first)
+                self._spawn(greet(first))
+                for _ in range(count - 1):
                     self._spawn(greet(listener.accept()[0]))
             except OSError as error:
                 if error.errno in _NOT_LISTENING:
@@ -112,6 +122,17 @@ class Listener:
                     await asyncio.sleep(_RESOURCES_RETRY_S)
             await asyncio.sleep(0)
 
+    async def _wait_for_space(self, first: socket.socket) -> int:
+        """Return how many connections may be set up now, including ``first``."""
+        if self._lobby is None:
+            return _ACCEPTED_TOGETHER
+        try:
+            await self._lobby.make_space()
+        except asyncio.CancelledError:
+            first.close()
+            raise
+        return min(_ACCEPTED_TOGETHER, self._lobby.space)
+
     async def _greet(
         self,
         new_connection: Callable[[], _Connection],
@@ -121,10 +142,13 @@ class Listener:
         """Set up an accepted connection, including the TLS handshake if TLS is enabled."""
         loop = asyncio.get_running_loop()
         connection, tls = new_connection(), self._tls
-        peer = ""
+        peer, task = "", asyncio.current_task()
+        assert task is not None
         try:
             endpoint.setblocking(False)
             peer = address_of(endpoint.getpeername())
+            if self._lobby is not None:
+                self._lobby.add(task, peer, task.cancel)
             if tls is None:
                 await loop.connect_accepted_socket(lambda: connection, endpoint)
             else:
@@ -133,12 +157,16 @@ class Listener:
                 )
         except asyncio.CancelledError:
             endpoint.close()
+            on_failed(connection)
             raise
         except OSError as error:
             endpoint.close()
             on_failed(connection)
             if isinstance(error, ssl.SSLError | TimeoutError):
                 self._on_refused(peer, f"TLS: {_why(error)}")
+        finally:
+            if self._lobby is not None:
+                self._lobby.remove(task)
 
 
 def _why(error: OSError) -> str:

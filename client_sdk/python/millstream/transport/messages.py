@@ -179,8 +179,36 @@ class MessageReader:
         return unpack_if_small(self._decompress, message, self.bytes_max)
 
 
+class FirstMessageReader(MessageReader):
+    """Reads the first message of a stream, and discards the rest. With a ``bytes_max`` of 0, it
+    also discards the content of that message, and returns it as an empty one."""
+
+    __slots__ = ("_first", "_seen")
+
+    def __init__(self, bytes_max: int, decompress: Decompress | None) -> None:
+        super().__init__(bytes_max, decompress)
+        # The first bytes of the stream; None once the message has been returned or rejected.
+        self._first: bytes | None = b""
+        self._seen = 0
+
+    def feed(self, data: memoryview) -> list[bytes]:
+        """See ``MessageReader``."""
+        if self._first is None:
+            return []
+        self._seen += len(data)
+        self._first = first = self._first + data[: PREFIX_BYTES + self.bytes_max - len(self._first)]
+        if len(first) < PREFIX_BYTES:
+            return []
+        length = _PREFIX.unpack_from(first)[1]
+        if self._seen < PREFIX_BYTES + length and not 0 < self.bytes_max < length:
+            return []
+        self._first = None
+        return super().feed(memoryview(first)[: PREFIX_BYTES + length]) if self.bytes_max else [b""]
+
+
 class BodyReader(MessageReader):
-    """Reads a plain HTTP body as one message that has no prefix and ends with its stream."""
+    """Reads a plain HTTP body as one message that has no prefix and ends with its stream. With a
+    ``bytes_max`` of 0, it discards the body."""
 
     __slots__ = ("_body",)
 
@@ -190,6 +218,8 @@ class BodyReader(MessageReader):
 
     def feed(self, data: memoryview) -> list[bytes]:
         """See ``MessageReader``."""
+        if not self.bytes_max:
+            return []
         self._have += len(data)
         if self._have > self.bytes_max:
             self._body.clear()

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import cast
 
 from millstream.transport.exchange import Accepted
+from millstream.transport.strangers import Stranger, Strangers
 
 _FIRST_BYTES_S = 10.0
 _READ_BYTES = 1024
@@ -22,11 +23,16 @@ class Opening(Accepted):
         self,
         http1: Callable[[], Accepted],
         http2: Callable[[], Accepted],
+        on_opened: Callable[[Accepted, asyncio.Transport], None],
         on_lost: Callable[[Accepted], None],
+        strangers: Strangers | None,
     ) -> None:
         self._http1 = http1
         self._http2 = http2
+        self._on_opened = on_opened
         self._on_lost = on_lost
+        self._strangers = strangers
+        self._stranger: Stranger | None = None
         self._buffer = memoryview(bytearray(_READ_BYTES))
         self._size = 0
         self._transport: asyncio.Transport | None = None
@@ -39,6 +45,8 @@ class Opening(Accepted):
         if tls is not None and tls.selected_alpn_protocol() == "h2":
             self._hand_over(transport, self._http2())
             return
+        if self._strangers is not None:
+            self._stranger = self._strangers.add(self, self._transport)
         # This timeout is not reported as a rejected client, because browsers open connections
         # speculatively.
         self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
@@ -63,6 +71,7 @@ class Opening(Accepted):
         self._end()
         transport.set_protocol(connection)
         connection.connection_made(transport)
+        self._on_opened(connection, cast("asyncio.Transport", transport))
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.BaseProtocol``."""
@@ -86,4 +95,7 @@ class Opening(Accepted):
         self._transport = None
         if self._timer is not None:
             self._timer.cancel()
+        if self._stranger is not None:
+            self._stranger.forget()
+            self._stranger = None
         self._on_lost(self)

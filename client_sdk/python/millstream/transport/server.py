@@ -8,14 +8,22 @@ from typing import Any
 
 import grpc
 
+from millstream.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream.transport.connection import Limits
 from millstream.transport.exchange import Accepted, Answer, Web
 from millstream.transport.listener import Listener, TlsContext
+from millstream.transport.lobby import Lobby
 from millstream.transport.opening import Opening
+from millstream.transport.peers import identity_of
+from millstream.transport.screened_connection import ScreenedConnection
 from millstream.transport.server_call import Handler, Priority, PriorityOf
 from millstream.transport.server_connection import ServerConnection
+from millstream.transport.strangers import Screen, Strangers
 from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
+
+#: Selects certificates by their names, which have the keys of gRPC's auth context.
+CertificateFilter = Callable[[Mapping[str, Iterable[bytes]]], bool]
 
 
 class _Details(grpc.HandlerCallDetails):
@@ -54,6 +62,11 @@ class Server(grpc.aio.Server):
         self._handlers: dict[str, Handler] = {}
         self._generic: list[grpc.GenericRpcHandler] = []
         self._on_refused = on_refused
+        #: Called with the peer's address when a connection has been closed.
+        self.on_closed: Callable[[str], None] = lambda peer: None
+        self._strangers: Strangers | None = None
+        self._expires: CertificateFilter = lambda names: False
+        self._expiries: dict[Accepted, CertificateExpiry] = {}
         self._listeners: list[Listener] = []
         self._connections: dict[Accepted, None] = {}
         # Set whenever a connection ends.
@@ -73,6 +86,16 @@ class Server(grpc.aio.Server):
         for name, handler in method_handlers.items():
             self._handlers[f"/{service_name}/{name}"] = handler
 
+    def require_login(self, screen: Screen) -> None:
+        """Limit each connection until ``screen`` has accepted one of its requests: see
+        ``strangers``. Call this before ``start``."""
+        self._strangers = Strangers(screen, Lobby(self._on_refused))
+
+    def enforce_certificate_expiry(self, applies_to: CertificateFilter) -> None:
+        """Close a connection when its certificate expires. Call this before ``start``."""
+        assert self._web is not None, "only an Opening reports the certificate of a connection"
+        self._expires = applies_to
+
     def add_insecure_port(self, address: str) -> int:
         """See ``grpc.aio.Server``. Raises RuntimeError when the address cannot be used."""
         return self._add_port(address, None)
@@ -91,24 +114,44 @@ class Server(grpc.aio.Server):
 
     async def start(self) -> None:
         """See ``grpc.aio.Server``."""
+        lobby = None if self._strangers is None else self._strangers.lobby
         for listener in self._listeners:
-            listener.start(self._new_connection, self._lost)
+            listener.start(self._new_connection, self._lost, lobby)
 
     def _new_connection(self) -> Accepted:
         if self._web is None:
             return self._http2(None)
         answer = partial(self._web.answer, self._find_handler)
         http1, http2 = partial(self._http1, self._web, answer), partial(self._http2, answer)
-        return self._noted(Opening(http1, http2, self._lost))
+        return self._noted(Opening(http1, http2, self._opened, self._lost, self._strangers))
+
+    def _opened(self, connection: Accepted, transport: asyncio.Transport) -> None:
+        def shut_down() -> None:
+            self._on_refused(connection.peer, EXPIRED)
+            connection.shut_down()
+
+        def close() -> None:
+            connection.close()
+            # grpcio ignores TLS's close_notify, so its calls would hang for another 30 seconds.
+            asyncio.get_running_loop().call_soon(transport.abort)
+
+        certificate = transport.get_extra_info("peercert")
+        if certificate and self._expires(identity_of(certificate)):
+            self._expiries[connection] = CertificateExpiry(certificate, shut_down, close)
+            self._expiries[connection].start()
 
     def _http1(self, web: Web, answer: Answer) -> Accepted:
         share = self._budget.new_share()
         return self._noted(
-            web.http1_connection(self._limits, self._held, share, answer, self._lost)
+            web.http1_connection(
+                self._limits, self._held, share, answer, self._lost, self._strangers
+            )
         )
 
     def _http2(self, answer: Answer | None) -> Accepted:
-        connection = ServerConnection(
+        strangers = self._strangers
+        create = ServerConnection if strangers is None else partial(ScreenedConnection, strangers)
+        connection = create(
             self._limits,
             self._held,
             self._budget,
@@ -127,7 +170,10 @@ class Server(grpc.aio.Server):
 
     def _lost(self, connection: Accepted) -> None:
         self._connections.pop(connection, None)
+        if (expiry := self._expiries.pop(connection, None)) is not None:
+            expiry.cancel()
         self._fewer.set()
+        self.on_closed(connection.peer)
 
     def _find_handler(self, method: str, metadata: Any) -> Handler | None:
         """Return the handler of a method, or None if the method is unknown."""

@@ -21,7 +21,9 @@ _S = grpc.StatusCode
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 # How long the status is delayed while the client's first message has not arrived.
 _FIRST_MESSAGE_S = 1.0
-_WAIT_PART_MAX = 0.75
+# A call that begins needs the rest of its timeout, because it may wait again on the node that it is
+# forwarded to.
+_WAIT_PART_MAX = 0.5
 _OVERLOADED = "the server is overloaded and did not begin the call: try again later"
 
 Handler = Any
@@ -162,7 +164,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     # The handler
 
     async def _serve_in_time(self, find_handler: FindHandler, share: Share, sent_s: float) -> None:
-        """Run the handler, unless the call has spent most of its timeout waiting for the server.
+        """Run the handler, unless the call has spent half of its timeout waiting for the server.
         Such a call might take effect after its client has timed out, and the retry would then take
         effect a second time."""
         waited_s = self._connection.loop.time() - sent_s if share.budget.behind else 0.0

@@ -37,9 +37,10 @@ from millstream.transport.header_fields import (
 )
 from millstream.transport.http2_exchange import Http2Exchange
 from millstream.transport.intake import SMALL_READ_BYTES, Intake
-from millstream.transport.messages import MessageReader
+from millstream.transport.messages import FirstMessageReader, MessageReader
 from millstream.transport.peers import address_of, identity_of
 from millstream.transport.server_call import FindHandler, Priority, PriorityOf, ServerCall
+from millstream.transport.strangers import Anonymous
 from millstream.transport.stream import Stream
 from millstream.transport.time_budget import Share, TimeBudget
 from millstream.transport.windows import HeldBytes
@@ -56,7 +57,7 @@ _PROGRESS_PING = b"progress"
 # How long a client has to end its side of a stream after the status.
 _LINGER_S = 5.0
 _FORWARDED_SHARES_MAX = 2_000
-_GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
+GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
 _FIRST_FIELDS = (
     (b":status", b"200"),
     (b"content-type", b"application/grpc"),
@@ -129,9 +130,12 @@ class ServerConnection(Connection, Accepted):
         )
 
     def _greeting(self) -> bytes:
+        return self._settings(self._streams_max)
+
+    def _settings(self, streams_max: int) -> bytes:
         return settings_frame(
             {
-                MAX_CONCURRENT_STREAMS: self._streams_max,
+                MAX_CONCURRENT_STREAMS: streams_max,
                 INITIAL_WINDOW_SIZE: self.limits.stream_window,
                 MAX_FRAME_SIZE: FRAME_BYTES_MAX,
                 MAX_HEADER_LIST_SIZE: HEADER_LIST_BYTES_MAX,
@@ -208,16 +212,23 @@ class ServerConnection(Connection, Accepted):
             raise StreamFault(stream_id, ErrorCode.REFUSED_STREAM, "too many streams")
         self._accept(stream_id, fields, end_stream)
 
-    def _accept(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
-        found = _checked(stream_id, fields)
+    def _accept(
+        self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
+    ) -> None:
+        found = checked_fields(stream_id, fields)
         content_type = found.get(b"content-type", b"")
-        is_grpc = found[b":method"] == b"POST" and _GRPC_TYPE.match(content_type)
+        is_grpc = found[b":method"] == b"POST" and GRPC_TYPE.match(content_type)
         # The origin of a gRPC request is not checked, so that a gRPC-Web proxy works. A web page
         # can reach this code only over TLS, which rules out DNS rebinding, and can use this content
         # type only after a CORS preflight.
         if self._answer_web is not None and not is_grpc:
             request = Request(
-                found[b":method"], found[b":path"], fields, self._peer, self._auth_context
+                found[b":method"],
+                found[b":path"],
+                fields,
+                self._peer,
+                self._auth_context,
+                anonymous,
             )
             self._accept_web(stream_id, request, self._answer_web, end_stream)
             return
@@ -244,6 +255,12 @@ class ServerConnection(Connection, Accepted):
                 self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
         call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
+        if anonymous is None:
+            find_handler = self._find_handler
+            reader = MessageReader(self.limits.request_bytes_max(call.method), decompress)
+        else:
+            find_handler = anonymous.finder(self._find_handler)
+            reader = FirstMessageReader(anonymous.bytes_max, decompress)
         call.stream = self.streams[stream_id] = Stream(
             stream_id,
             call,
@@ -251,7 +268,7 @@ class ServerConnection(Connection, Accepted):
             self.peer_stream_window,
             self.window,
             self.limits.stream_window,
-            MessageReader(self.limits.request_bytes_max(call.method), decompress),
+            reader,
             self.remove,
             self.listeners,
         )
@@ -259,7 +276,7 @@ class ServerConnection(Connection, Accepted):
             call.stream.end_received()
         self.calls[call] = None
         sent_s = self._received_s if self._unlimited else self._intake.sent_s
-        call.start(self._find_handler, self._share_of(call), sent_s)
+        call.start(find_handler, self._share_of(call), sent_s)
 
     def _share_of(self, call: ServerCall[Stream]) -> Share | None:
         """Return the share of the time budget in which a call runs. The connection's input gets the
@@ -412,7 +429,7 @@ class ServerConnection(Connection, Accepted):
         self._on_lost(self)
 
 
-def _checked(stream_id: int, fields: Fields) -> dict[bytes, bytes]:
+def checked_fields(stream_id: int, fields: Fields) -> dict[bytes, bytes]:
     """Return the fields by name. Raises StreamFault for a malformed request (RFC 9113, section
     8.3)."""
     found: dict[bytes, bytes] = {}

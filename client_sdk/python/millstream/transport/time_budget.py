@@ -22,9 +22,12 @@ Job = Callable[[], object]
 _BUDGET_S = 0.010
 # A client's uninterrupted time while other clients wait.
 _QUANTUM_S = 0.001
-# The pause between two full rounds. It lets the event loop finish the other work, and lets threads
-# take the GIL.
-_PAUSE_S = 0.001
+# The event loop iterations between two full rounds. A heartbeat or a replicated write takes several
+# iterations on each node, and would otherwise wait for a round in each of them.
+_ITERATIONS_BETWEEN = 4
+# The time before each further round in which threads can take the GIL. A timer of the event loop
+# would take at least a millisecond, which is a tenth of the node's capacity.
+_PAUSE_S = 0.0002
 # The fraction of a round that urgent clients may use while ordinary clients wait.
 _URGENT_PART = 0.75
 # The processor time that an idle client may save up, so that all steps of its next request run
@@ -156,11 +159,19 @@ class TimeBudget:
             self.overloaded_s += now_s - self._overloaded_at_s
         if self.waiting_clients:
             self._overloaded_at_s = now_s
-            asyncio.get_running_loop().call_later(_PAUSE_S, self._run_round)
+            asyncio.get_running_loop().call_soon(self._pause, now_s, _ITERATIONS_BETWEEN)
         else:
             self._overloaded_at_s = None
             self._left_s = max(end_s - now_s, _QUANTUM_S)
             self.behind = False
+
+    def _pause(self, began_s: float, iterations: int) -> None:
+        """Let the other work run, for about one budget at most, and then start the next round."""
+        if iterations > 1 and self._timer() - began_s < _BUDGET_S:
+            asyncio.get_running_loop().call_soon(self._pause, began_s, iterations - 1)
+        else:
+            time.sleep(_PAUSE_S)
+            self._run_round()
 
 
 class Share:

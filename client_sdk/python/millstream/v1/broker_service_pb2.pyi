@@ -183,6 +183,14 @@ class ProduceResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
+    EXCEEDED_QUOTA_FIELD_NUMBER: _builtins.int
+    QUOTA_MESSAGE_FIELD_NUMBER: _builtins.int
+    exceeded_quota: _builtins.str
+    """The quota, such as `producer_byte_rate`, because of which the broker has delayed reading the stream since its last response.
+    No request has failed. During a long delay, the broker sends this once a second, also in responses without results.
+    """
+    quota_message: _builtins.str
+    """Human-readable message with the user and the limit. Empty if `exceeded_quota` is empty."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProduceResult]:
         """One result for each completed pair of request and partition."""
@@ -191,10 +199,12 @@ class ProduceResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___ProduceResult] | None = ...,
+        exceeded_quota: _builtins.str = ...,
+        quota_message: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exceeded_quota", b"exceeded_quota", "quota_message", b"quota_message", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

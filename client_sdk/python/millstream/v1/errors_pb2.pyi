@@ -157,9 +157,9 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_INVALID_REPLICA_ASSIGNMENT: _ErrorReason.ValueType  # 63
     """The list of replicas is empty, has duplicates, or names a broker that is unknown or being decommissioned; definite."""
     ERROR_REASON_UNAUTHENTICATED: _ErrorReason.ValueType  # 64
-    """The caller is not authenticated; definite. Brokers with TLS reject connections without a certificate, so this error comes from
-    proxies in front of them.
-    """
+    """The caller has sent no credentials although they are required, or its credentials are invalid, expired or revoked; definite."""
+    ERROR_REASON_UNKNOWN_CREDENTIAL: _ErrorReason.ValueType  # 65
+    """The user, SCRAM credential or API token to delete does not exist; definite."""
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
@@ -311,9 +311,9 @@ ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS: ErrorReason.ValueType  # 62
 ERROR_REASON_INVALID_REPLICA_ASSIGNMENT: ErrorReason.ValueType  # 63
 """The list of replicas is empty, has duplicates, or names a broker that is unknown or being decommissioned; definite."""
 ERROR_REASON_UNAUTHENTICATED: ErrorReason.ValueType  # 64
-"""The caller is not authenticated; definite. Brokers with TLS reject connections without a certificate, so this error comes from
-proxies in front of them.
-"""
+"""The caller has sent no credentials although they are required, or its credentials are invalid, expired or revoked; definite."""
+ERROR_REASON_UNKNOWN_CREDENTIAL: ErrorReason.ValueType  # 65
+"""The user, SCRAM credential or API token to delete does not exist; definite."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 class _RetryAdvice:

@@ -12,6 +12,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
+from millstream.v1 import security_service_pb2 as _security_service_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -132,6 +133,7 @@ class MetadataCommand(_message.Message):
     CHANGE_DECOMMISSIONING_FIELD_NUMBER: _builtins.int
     CHANGE_REASSIGNMENT_THROTTLE_FIELD_NUMBER: _builtins.int
     RAISE_METADATA_VERSION_FIELD_NUMBER: _builtins.int
+    CHANGE_SECURITY_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -224,6 +226,10 @@ class MetadataCommand(_message.Message):
     def raise_metadata_version(self) -> Global___RaiseMetadataVersion:
         """See `RaiseMetadataVersion`."""
 
+    @_builtins.property
+    def change_security(self) -> Global___ChangeSecurity:
+        """See `ChangeSecurity`."""
+
     def __init__(
         self,
         *,
@@ -250,12 +256,13 @@ class MetadataCommand(_message.Message):
         change_decommissioning: Global___ChangeDecommissioning | None = ...,
         change_reassignment_throttle: Global___ChangeReassignmentThrottle | None = ...,
         raise_metadata_version: Global___RaiseMetadataVersion | None = ...,
+        change_security: Global___ChangeSecurity | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1188,12 +1195,17 @@ class OpenSession(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    OWNER_FIELD_NUMBER: _builtins.int
+    owner: _builtins.str
+    """The principal that may use the session. Empty: only callers to which no ACLs apply. Set only from metadata version 3."""
     def __init__(
         self,
+        *,
+        owner: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1270,6 +1282,7 @@ class ImageSnapshot(_message.Message):
     SESSIONS_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
     REASSIGNMENT_BYTES_PER_S_FIELD_NUMBER: _builtins.int
+    SECURITY_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1304,6 +1317,10 @@ class ImageSnapshot(_message.Message):
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicRecord]:
         """Topics, by id."""
 
+    @_builtins.property
+    def security(self) -> Global___ChangeSecurity:
+        """All credentials, ACLs and quotas, as the change that adds them. Unset if there are none."""
+
     def __init__(
         self,
         *,
@@ -1320,10 +1337,11 @@ class ImageSnapshot(_message.Message):
         sessions: _abc.Iterable[Global___SessionRecord] | None = ...,
         topics: _abc.Iterable[Global___TopicRecord] | None = ...,
         reassignment_bytes_per_s: _builtins.int = ...,
+        security: Global___ChangeSecurity | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1673,12 +1691,15 @@ class SessionRecord(_message.Message):
     FORGOTTEN_SEQUENCE_FIELD_NUMBER: _builtins.int
     USED_VERSION_FIELD_NUMBER: _builtins.int
     REPLIES_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     session_id: _builtins.int
     """Id of the session."""
     forgotten_sequence: _builtins.int
     """Highest sequence number whose response was dropped."""
     used_version: _builtins.int
     """Image version of the session's last use."""
+    owner: _builtins.str
+    """See `OpenSession`."""
     @_builtins.property
     def replies(self) -> _containers.RepeatedCompositeFieldContainer[Global___ReplyRecord]:
         """The stored responses, oldest first."""
@@ -1690,10 +1711,11 @@ class SessionRecord(_message.Message):
         forgotten_sequence: _builtins.int = ...,
         used_version: _builtins.int = ...,
         replies: _abc.Iterable[Global___ReplyRecord] | None = ...,
+        owner: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forgotten_sequence", b"forgotten_sequence", "replies", b"replies", "session_id", b"session_id", "used_version", b"used_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forgotten_sequence", b"forgotten_sequence", "owner", b"owner", "replies", b"replies", "session_id", b"session_id", "used_version", b"used_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1724,3 +1746,173 @@ class ReplyRecord(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReplyRecord: _TypeAlias = ReplyRecord  # noqa: Y015
+
+@_typing.final
+class ChangeSecurity(_message.Message):
+    """Changes credentials, ACLs and quotas. Each entry replaces or removes one item, so the command needs no expected version.
+    Removals are applied first.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CREDENTIALS_FIELD_NUMBER: _builtins.int
+    REMOVED_CREDENTIALS_FIELD_NUMBER: _builtins.int
+    TOKENS_FIELD_NUMBER: _builtins.int
+    REMOVED_TOKEN_IDS_FIELD_NUMBER: _builtins.int
+    ACLS_FIELD_NUMBER: _builtins.int
+    REMOVED_ACLS_FIELD_NUMBER: _builtins.int
+    QUOTAS_FIELD_NUMBER: _builtins.int
+    REMOVED_QUOTAS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]:
+        """Credentials to add or replace."""
+
+    @_builtins.property
+    def removed_credentials(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScramCredentialRecord]:
+        """Credentials to remove. Only `user` and `mechanism` are set."""
+
+    @_builtins.property
+    def tokens(self) -> _containers.RepeatedCompositeFieldContainer[Global___TokenRecord]:
+        """Tokens to add."""
+
+    @_builtins.property
+    def removed_token_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ids of the tokens to remove."""
+
+    @_builtins.property
+    def acls(self) -> _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Acl]:
+        """ACLs to add."""
+
+    @_builtins.property
+    def removed_acls(self) -> _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Acl]:
+        """ACLs to remove."""
+
+    @_builtins.property
+    def quotas(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuotaRecord]:
+        """Limits to set."""
+
+    @_builtins.property
+    def removed_quotas(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuotaRecord]:
+        """Limits to remove. Their values are not set."""
+
+    def __init__(
+        self,
+        *,
+        credentials: _abc.Iterable[Global___ScramCredentialRecord] | None = ...,
+        removed_credentials: _abc.Iterable[Global___ScramCredentialRecord] | None = ...,
+        tokens: _abc.Iterable[Global___TokenRecord] | None = ...,
+        removed_token_ids: _abc.Iterable[_builtins.str] | None = ...,
+        acls: _abc.Iterable[_security_service_pb2.Acl] | None = ...,
+        removed_acls: _abc.Iterable[_security_service_pb2.Acl] | None = ...,
+        quotas: _abc.Iterable[Global___QuotaRecord] | None = ...,
+        removed_quotas: _abc.Iterable[Global___QuotaRecord] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acls", b"acls", "credentials", b"credentials", "quotas", b"quotas", "removed_acls", b"removed_acls", "removed_credentials", b"removed_credentials", "removed_quotas", b"removed_quotas", "removed_token_ids", b"removed_token_ids", "tokens", b"tokens"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeSecurity: _TypeAlias = ChangeSecurity  # noqa: Y015
+
+@_typing.final
+class ScramCredentialRecord(_message.Message):
+    """The data that verifies a password (RFC 5802). The password cannot be computed from it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    MECHANISM_FIELD_NUMBER: _builtins.int
+    ITERATIONS_FIELD_NUMBER: _builtins.int
+    SALT_FIELD_NUMBER: _builtins.int
+    STORED_KEY_FIELD_NUMBER: _builtins.int
+    SERVER_KEY_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """The user's name."""
+    mechanism: _security_service_pb2.ScramMechanism.ValueType
+    """The hash function."""
+    iterations: _builtins.int
+    """The number of PBKDF2 iterations."""
+    salt: _builtins.bytes
+    """The salt."""
+    stored_key: _builtins.bytes
+    """`StoredKey`."""
+    server_key: _builtins.bytes
+    """`ServerKey`."""
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        mechanism: _security_service_pb2.ScramMechanism.ValueType = ...,
+        iterations: _builtins.int = ...,
+        salt: _builtins.bytes = ...,
+        stored_key: _builtins.bytes = ...,
+        server_key: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["iterations", b"iterations", "mechanism", b"mechanism", "salt", b"salt", "server_key", b"server_key", "stored_key", b"stored_key", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScramCredentialRecord: _TypeAlias = ScramCredentialRecord  # noqa: Y015
+
+@_typing.final
+class TokenRecord(_message.Message):
+    """An API token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_FIELD_NUMBER: _builtins.int
+    SECRET_HASH_FIELD_NUMBER: _builtins.int
+    secret_hash: _builtins.bytes
+    """The SHA-256 hash of the secret."""
+    @_builtins.property
+    def token(self) -> _security_service_pb2.Token:
+        """The public fields."""
+
+    def __init__(
+        self,
+        *,
+        token: _security_service_pb2.Token | None = ...,
+        secret_hash: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret_hash", b"secret_hash", "token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TokenRecord: _TypeAlias = TokenRecord  # noqa: Y015
+
+@_typing.final
+class QuotaRecord(_message.Message):
+    """One limit of one entity."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTITY_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    """The name of the limit."""
+    value: _builtins.float
+    """The limit."""
+    @_builtins.property
+    def entity(self) -> _security_service_pb2.QuotaEntity:
+        """The entity."""
+
+    def __init__(
+        self,
+        *,
+        entity: _security_service_pb2.QuotaEntity | None = ...,
+        key: _builtins.str = ...,
+        value: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["entity", b"entity"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entity", b"entity", "key", b"key", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___QuotaRecord: _TypeAlias = QuotaRecord  # noqa: Y015

@@ -260,12 +260,15 @@ class SearchSpanResponse(_message.Message):
     SEARCHED_BYTES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    WORKER_US_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """Stored bytes that were scanned."""
     error: _errors_pb2.ErrorReason.ValueType
     """Set if some records can never be searched, because they were deleted or cannot be decoded."""
     message: _builtins.str
     """An explanation of the error."""
+    worker_us: _builtins.int
+    """The CPU time that the worker used, for the quota of the client."""
     @_builtins.property
     def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """The hits in the scanned part, sorted."""
@@ -294,10 +297,11 @@ class SearchSpanResponse(_message.Message):
         searched_bytes: _builtins.int = ...,
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
+        worker_us: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "remaining", b"remaining", "searched_bytes", b"searched_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "remaining", b"remaining", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

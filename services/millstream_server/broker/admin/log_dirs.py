@@ -3,10 +3,11 @@
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.runtime.rpc.access import TOPIC, Access
 
 
 async def describe_log_dirs(
-    replicas: Replicas, path: str, request: pb.DescribeLogDirsRequest
+    replicas: Replicas, path: str, request: pb.DescribeLogDirsRequest, access: Access
 ) -> pb.DescribeLogDirsResponse:
     """Describe the directory and its logs. Logs that are not in the metadata are shown offline."""
     wanted = set(request.topics)
@@ -17,7 +18,7 @@ async def describe_log_dirs(
         topic_id, number = log.key
         topic = image.topics.get(topic_id)
         name = topic.name if topic is not None else ""
-        if wanted and name not in wanted:
+        if (wanted and name not in wanted) or not access.permits(TOPIC, name):
             continue
         reason = str(log.failure) if log.failure is not None else ""
         if (topic_id, number) not in replicas.by_key and not reason:

@@ -216,11 +216,11 @@ async def resolve(
     """
     kind = position.WhichOneof("kind")
     if kind == "earliest":
-        return replica.start_offset, None
+        return replica.log.start_offset, None
     if kind == "latest":
         return end_offset, None
     if kind == "last":
-        return max(end_offset - position.last, replica.start_offset), None
+        return max(end_offset - position.last, replica.log.start_offset), None
     if kind == "offset":
         replica.check_offset(position.offset)
         return position.offset, None

@@ -6,13 +6,15 @@ from millstream.transport.client_tasks import current_share
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.fetch.cursor import Cursor
-from millstream_server.broker.fetch.fetch_wire import encode_entry, error_header, join_entries
+from millstream_server.broker.fetch.fetch_wire import encode_entry, error_header
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.fetch.position import TruncatedLog, check_position
 from millstream_server.broker.replicas.pending_progress import PendingProgress
-from millstream_server.broker.replicas.push_queue import PushQueue
+from millstream_server.broker.replicas.push_queue import PushQueue, join_entries
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
+from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.rows import Stream
 
@@ -20,12 +22,21 @@ from millstream_server.runtime.rpc.rows import Stream
 class FetchStream:
     """The state of one stream. Everything runs on the event loop."""
 
-    def __init__(self, replicas: Replicas, stream: Stream) -> None:
+    def __init__(
+        self,
+        replicas: Replicas,
+        stream: Stream,
+        access: Access = UNRESTRICTED,
+        account: Account = UNLIMITED,
+    ) -> None:
+        self._access = access
         self._replicas = replicas
         self._context = replicas.context
         self._config = replicas.context.config
         self._stream = stream
-        self._outlet = Outlet(stream, self._context.soon, self._next_message, current_share())
+        self._outlet = Outlet(
+            stream, self._context.soon, self._next_message, current_share(), account
+        )
         # Cold reads are throttled, so that they do not delay the delivery of new records.
         self._pushes: PushQueue[Cursor] = PushQueue(
             self._context, replicas.reader, self._config.fetch_message_bytes, throttled=True
@@ -84,6 +95,9 @@ class FetchStream:
     def _place(self, position: pb.FetchPosition) -> None:
         key = (position.topic_id, position.partition)
         self._remove(key)
+        if denial := self._access.denial(TOPIC, position.topic_id):
+            self._send_error(key, position.token, denial, with_offsets=False)
+            return
         if len(self._cursors) >= self._config.fetch_positions_max:
             self._send_error(
                 key, position.token, ServiceError(Reason.THROTTLED, "too many positions")
@@ -115,9 +129,11 @@ class FetchStream:
             self._pushes.remove(cursor)
             self._moved.pop(cursor, None)
 
-    def _send_error(self, key: tuple[bytes, int], token: int, error: ServiceError) -> None:
+    def _send_error(
+        self, key: tuple[bytes, int], token: int, error: ServiceError, *, with_offsets: bool = True
+    ) -> None:
         self._context.counters.errors["fetch", error.reason] += 1
-        replica = self._replicas.by_key.get(key)
+        replica = self._replicas.by_key.get(key) if with_offsets else None
         header = error_header(
             *key,
             token,
@@ -125,8 +141,8 @@ class FetchStream:
             retry=error.reason.retry,
             message=error.message,
             high_watermark=replica.state.high_watermark if replica is not None else 0,
-            log_start_offset=replica.start_offset if replica is not None else 0,
-            leader_epoch=self._replicas.newest_epoch(*key),
+            log_start_offset=replica.log.start_offset if replica is not None else 0,
+            leader_epoch=self._replicas.newest_epoch(*key) if with_offsets else 0,
             truncated_offset=error.offset if isinstance(error, TruncatedLog) else None,
         )
         self._notices.append(encode_entry(header))

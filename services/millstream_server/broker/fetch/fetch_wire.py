@@ -8,9 +8,6 @@ header's bytes followed by the file's::
     header             serialised FetchedPartition without batches
 """
 
-from collections.abc import Sequence
-from itertools import chain
-
 from millstream.record.wire import RawFetchedPartition, encode_varint
 
 _ENTRY_TAG = b"\x0a"
@@ -19,11 +16,6 @@ _ENTRY_TAG = b"\x0a"
 def encode_entry(header: bytes, frames: bytes = b"") -> tuple[bytes, ...]:
     """Return the pieces of one entry. ``join_entries`` concatenates them into a message."""
     return (_ENTRY_TAG, encode_varint(len(header) + len(frames)), header, frames)
-
-
-def join_entries(entries: Sequence[tuple[bytes, ...]]) -> bytes:
-    """The serialised ``FetchResponse`` that holds the entries."""
-    return b"".join(chain.from_iterable(entries))
 
 
 def progress_header(

@@ -4,10 +4,10 @@ import contextlib
 
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.metadata_plane import NodePlane
-from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
+from millstream_server.cluster.topic_lookup import NamedPartitions, create_with_defaults, lacks_any
+from millstream_server.runtime.rpc.access import Operation, topics
 from millstream_server.runtime.rpc.callers import Caller
 
 # The errors returned while a leader is being elected, or does not know of its new partition yet.
@@ -99,17 +99,10 @@ class Routing:
     async def create(self, name: str, caller: Caller) -> TopicState:
         """Create a topic with the cluster's defaults, if automatic creation is enabled.
 
-        Raises ServiceError UNKNOWN_TOPIC, INVALID_TOPIC_NAME, or the controller's error.
+        Raises ServiceError UNKNOWN_TOPIC, PERMISSION_DENIED, or the controller's error.
         """
         if not self._config.auto_create_topics:
             return self.topic(name)
-        wait_ms = self._config.leader_wait_ms
-        response = await self._cluster.execute(
-            controller_pb.ExecuteRequest(
-                auto_create_topic=controller_pb.AutoCreateTopic(name=name)
-            ),
-            timeout_ms=wait_ms,
-            caller=caller,
-        )
-        await self._cluster.wait_for_version(response.version, timeout_ms=wait_ms)
+        await caller.access.check(topics([name], Operation.CREATE))
+        await create_with_defaults(self._cluster, name, caller, self._config.leader_wait_ms)
         return self.topic(name)

@@ -10,10 +10,16 @@ from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.publishing import Publishing, results_of
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
 
 _PERMANENT_FOR_A_TOPIC = frozenset(
-    {Reason.INTERNAL_TOPIC, Reason.INVALID_TOPIC_NAME, Reason.UNKNOWN_TOPIC}
+    {
+        Reason.INTERNAL_TOPIC,
+        Reason.INVALID_TOPIC_NAME,
+        Reason.PERMISSION_DENIED,
+        Reason.UNKNOWN_TOPIC,
+    }
 )
 _PERMANENT_FOR_A_RECORD = frozenset(
     {
@@ -56,6 +62,7 @@ class Delivery:
         UNAVAILABLE."""
         if name not in self._topics:
             try:
+                await self._caller.access.check(topics([name]))
                 self._topics[name] = await self._publishing.writable_topic(name, self._caller)
             except ServiceError as error:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:

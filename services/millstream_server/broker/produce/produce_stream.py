@@ -19,6 +19,9 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
 from millstream_server.broker.replicas.appends import Append
+from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.runtime.rpc.account import WRITING
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
 from millstream_server.runtime.rpc.rows import Stream
@@ -26,6 +29,8 @@ from millstream_server.runtime.rpc.rows import Stream
 _ACKS = frozenset(pb.Acks.values())
 # How often a stream with acks=0 checks whether the in-flight budget has capacity again.
 _BUDGET_RETRY_S = 0.05
+# How often a stream that waits for a quota reports this to the producer.
+_QUOTA_NOTICE_S = 1.0
 
 
 class _Pending(Struct):
@@ -42,11 +47,12 @@ class _Pending(Struct):
 class ProduceStream:
     """The state of one stream. Everything runs on the event loop."""
 
-    def __init__(self, appender: Appender, stream: Stream, *, from_node: bool) -> None:
-        """``from_node`` is True if the caller is a node of the cluster."""
+    def __init__(self, appender: Appender, stream: Stream, caller: Caller) -> None:
         self._appender = appender
         self._stream = stream
-        self._from_node = from_node
+        self._from_node = caller.from_node
+        self._denial = caller.access.denial
+        self._account = caller.account
         self._config = appender.config
         self._counters = appender.counters
         self._budget = ByteBudget(
@@ -58,6 +64,9 @@ class ProduceStream:
         self._unsent = 0
         self._first_result_s = 0.0
         self._unanswered = 0
+        # Repeats the notice about a quota, and whether that notice must be sent without results.
+        self._notice_timer: asyncio.TimerHandle | None = None
+        self._is_notice_due = False
         # A request with acks=0 that waits for the budget, with its size.
         self._held: tuple[int, Any] | None = None
         self._time = asyncio.get_running_loop().time
@@ -66,8 +75,11 @@ class ProduceStream:
         """Serve until the client ends the stream. Raises ServiceError INVALID_REQUEST."""
         async with self._outlet.open():
             try:
+                await self._wait_for_quotas()
                 while await self._stream.read_each(self._take):
                     await self._wait_for_capacity()
+                    if self._account.limited:
+                        await self._wait_for_quotas()
             except ServiceError:
                 await self._outlet.until(self._is_answered)
                 raise
@@ -89,6 +101,29 @@ class ProduceStream:
             self._take(held)
         await self._outlet.until(self._has_capacity)
 
+    async def _wait_for_quotas(self) -> None:
+        """While the stream is not read, flow control slows the producer down."""
+        if self._account.excess(WRITING) is None:
+            return
+        self._note_quota(send=False)
+        try:
+            await self._account.wait(WRITING)
+        finally:
+            if self._notice_timer is not None:
+                self._notice_timer.cancel()
+                self._notice_timer = None
+
+    def _note_quota(self, *, send: bool) -> None:
+        """Name the exceeded quota in the next message, and with ``send`` send it now."""
+        if (error := self._account.excess(WRITING)) is not None:
+            self._response.exceeded_quota = error.metadata["quota"]
+            self._response.quota_message = error.message
+            if send:
+                self._is_notice_due = True
+                self._outlet.wake()
+        again = partial(self._note_quota, send=True)
+        self._notice_timer = asyncio.get_running_loop().call_later(_QUOTA_NOTICE_S, again)
+
     def _take(self, sized_request: tuple[int, Any]) -> bool:
         """Process a ``RawProduceRequest``. Returns True if the next one must wait."""
         size, request = sized_request
@@ -96,7 +131,7 @@ class ProduceStream:
         acks, entries, now_s = request.acks, request.partitions[:], self._time()
         pending = _Pending(request.correlation_id, len(entries), acks == pb.ACKS_NONE)
         if not pending.left:
-            return False
+            return self._account.limited and self._account.charge_write(size)
         # With acks=0, a producer would never see a THROTTLED error.
         if pending.silent and not self._budget.has_room(size):
             self._held = sized_request
@@ -116,12 +151,14 @@ class ProduceStream:
                 topic_id, partition, entry.batches[:], acks, request.timeout_ms, now_s, done, epoch,
                 self._from_node,
             )  # fmt: skip
-            if (failure := rejection or _fault_of(entry, twice=key in seen)) is None:
+            failure = self._denial(TOPIC, topic_id) or rejection
+            if (failure := failure or _fault_of(entry, twice=key in seen)) is None:
                 self._appender.submit(append)
             else:
                 done(append, failure)
             seen.add(key)
-        return not self._has_capacity()
+        over_quota = self._account.limited and self._account.charge_write(size)
+        return over_quota or not self._has_capacity()
 
     def _admit(self, size: int, request: Any, acks: int) -> None:
         if size > self._config.request_bytes_max:
@@ -163,7 +200,8 @@ class ProduceStream:
         if error is not None:
             result.error = error.reason.number
             result.message = error.message
-            result.leader_epoch = self._appender.newest_epoch(append.topic_id, append.partition)
+            if error.reason is not Reason.PERMISSION_DENIED:
+                result.leader_epoch = self._appender.newest_epoch(append.topic_id, append.partition)
             result.retry_after_ms = error.retry_after_ms
             result.indeterminate = error.indeterminate
             result.retry = error.reason.retry
@@ -180,10 +218,12 @@ class ProduceStream:
             result.log_start_offset = append.log_start_offset
 
     def _next_message(self) -> pb.ProduceResponse | None:
-        if not self._unsent:
+        if self._unsent:
+            self._counters.stages["respond"].observe(self._time() - self._first_result_s)
+        elif not self._is_notice_due:
             return None
         response, self._response, self._unsent = self._response, pb.ProduceResponse(), 0
-        self._counters.stages["respond"].observe(self._time() - self._first_result_s)
+        self._is_notice_due = False
         return response
 
 

@@ -79,11 +79,12 @@ class Conversions:
                 return pieces, header.next_offset
         return pieces, run.next_offset
 
-    def is_quick(self, replica: Source, run: Run) -> bool:
-        """Return True if ``for_grpc`` is fast enough for the event loop. Raises the same errors."""
-        size = 0
+    def is_quick(self, replica: Source, run: Run, *, for_kafka: bool) -> bool:
+        """Return True if ``for_kafka`` or ``for_grpc`` is fast enough for the event loop. Raises
+        the same errors."""
+        size, dated = 0, for_kafka and has_append_time(run, replica.settings)
         for _, header in _batches(replica.log, run):
-            if header.is_kafka and (replica.log.key, header, False) not in self._kept:
+            if header.is_kafka != for_kafka and (replica.log.key, header, dated) not in self._kept:
                 size += header.size
                 if header.codec or size > _AT_ONCE_BYTES:
                     return False

@@ -54,16 +54,8 @@ class TopicCounters:
 
 
 STAGES = ("queue", "append", "replicate", "respond")
-APIS = (
-    "produce",
-    "fetch",
-    "publish",
-    "subscribe",
-    "list_offsets",
-    "delete_records",
-    "describe_log_dirs",
-    "export_logs",
-)
+# The requests that have a duration. Records are pushed to consumers, so a fetch has none.
+APIS = ("produce", "publish", "list_offsets", "delete_records", "describe_log_dirs", "export_logs")
 
 
 class BrokerCounters:

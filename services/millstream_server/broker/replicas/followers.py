@@ -159,6 +159,11 @@ class Followers:
         if follower is not None:
             follower.start_offset = start_offset
 
+    def has_deleted(self, node_id: int, offset: int) -> bool:
+        """Return True if a follower has reported a log start offset above ``offset``."""
+        follower = self._by_id.get(node_id)
+        return follower is not None and (follower.start_offset or 0) > offset
+
     def still_have(self, node_ids: Iterable[int], offset: int) -> list[int]:
         """Return the followers in ``node_ids`` that may still have records below ``offset``."""
         return [one for one in node_ids if self._may_have(self._by_id.get(one), offset)]

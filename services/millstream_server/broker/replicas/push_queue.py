@@ -10,8 +10,9 @@ Everything runs on the event loop unless its docstring says otherwise.
 import asyncio
 from abc import ABC, abstractmethod
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import chain
 from typing import Generic, TypeVar
 
 from millstream.record import iterate_frames
@@ -27,6 +28,11 @@ from millstream_server.storage.model.run import Run
 _POOL_READS_MAX = 2
 # Maximum overhead of an entry beyond its batches. It counts towards the message size.
 _ENTRY_BYTES = 128
+
+
+def join_entries(entries: Iterable[tuple[bytes, ...]]) -> bytes:
+    """Return the serialised response that contains the entries, which are given as pieces."""
+    return b"".join(chain.from_iterable(entries))
 
 
 class PushedPartition(ABC):

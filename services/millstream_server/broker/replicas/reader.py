@@ -115,7 +115,7 @@ class Reader:
         """Return ``latest_offset`` for a request that had to wait, so that its consumer does not
         skip the records that were appended during the wait. ``end_on_arrival`` is ``end_offset``
         when the request arrived, or 0 if this broker was not the leader then."""
-        earliest = max(end_on_arrival, replica.state.epoch_start_offset, replica.start_offset)
+        earliest = max(end_on_arrival, replica.state.epoch_start_offset, replica.log.start_offset)
         return min(self.latest_offset(replica), earliest)
 
     async def find_by_timestamp(
@@ -175,20 +175,25 @@ class Reader:
 
     def converts_quickly(self, replica: Replica, run: Run) -> bool:
         """Return True if ``to_columnar`` is fast enough for the event loop. Any thread."""
-        return self._context.conversions.is_quick(replica, run)
+        return self._context.conversions.is_quick(replica, run, for_kafka=False)
 
     def to_columnar(self, replica: Replica, run: Run, bytes_max: int, stop_offset: int) -> Run:
         """Convert a run that contains Kafka batches to Millstream's format. Any thread."""
         return self._context.conversions.for_grpc(replica, run, bytes_max, stop_offset)
 
-    def read_kafka_unconverted(
-        self, replica: Replica, offset: int, bytes_max: int
+    def read_kafka_quickly(
+        self, replica: Replica, offset: int, bytes_max: int, may_convert: bool
     ) -> KafkaBatches | None:
-        """Like ``read_kafka``, but return None if a batch would have to be converted. Any
-        thread."""
+        """Like ``read_kafka``, but return None if the batches need a conversion that is too slow
+        for the event loop, or any conversion if ``may_convert`` is false. Any thread."""
         run = self.read(replica, offset, bytes_max, verified=True)
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
-        return None if pieces is None else (pieces, run.next_offset)
+        if pieces is not None:
+            return pieces, run.next_offset
+        conversions = self._context.conversions
+        if may_convert and has_records(run) and conversions.is_quick(replica, run, for_kafka=True):
+            return conversions.for_kafka(replica, run)
+        return None
 
     def read_kafka(self, replica: Replica, offset: int, bytes_max: int) -> KafkaBatches:
         """Return batches in Kafka's format. Their checksums are always verified, because librdkafka

@@ -112,11 +112,6 @@ class Replica:
         # Called when a client begins to read from this replica while it is a follower.
         self.on_follower_read: Callable[[], None] = lambda: None
 
-    @property
-    def start_offset(self) -> int:
-        """First offset that may be read."""
-        return self.log.start_offset
-
     # Appending
 
     def check_append(self, append: Append) -> None:

@@ -10,12 +10,12 @@ from typing import Protocol
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
+from millstream_server.broker.replicas.push_queue import join_entries
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,
-    join_entries,
 )
 from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.session_pushes import (
@@ -203,7 +203,7 @@ class FollowerSession:
                 Reason.INVALID_REQUEST,
                 f"synced_end_offset: {synced_end} is greater than end_offset {end}",
             )
-        log = LeaderLog(replica.log.epochs, replica.start_offset, state.written_end_offset)
+        log = LeaderLog(replica.log.epochs, replica.log.start_offset, state.written_end_offset)
         complete = self.follower_id in state.complete
         found = divergence_of(last_epoch, end, log, complete=complete)
         if found is not None:
@@ -273,7 +273,7 @@ class FollowerSession:
     def _note_error(self, key: _Key, round_number: int, error: ServiceError) -> None:
         self._context.counters.errors["replicate", error.reason] += 1
         replica = self._replicas.by_key.get(key)
-        start_offset = replica.start_offset if replica is not None else 0
+        start_offset = replica.log.start_offset if replica is not None else 0
         if isinstance(error, BeginElsewhere):
             start_offset = error.offset
         epoch = self._replicas.newest_epoch(*key)

@@ -5,9 +5,6 @@ entry               0x12  varint length  header  [0x7a  varint length  frames]
 header              serialised ReplicatedPartition without frames
 """
 
-from collections.abc import Sequence
-from itertools import chain
-
 from millstream.record.wire import encode_varint
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
@@ -113,11 +110,6 @@ def welcome_message(leader_node_epoch: int) -> bytes:
         welcome=pb.ReplicationWelcome(leader_node_epoch=leader_node_epoch)
     ).SerializeToString()
     return encoded
-
-
-def join_entries(entries: Sequence[tuple[bytes, ...]]) -> bytes:
-    """Return the serialised `ReplicateResponse` that contains the entries."""
-    return b"".join(chain.from_iterable(entries))
 
 
 def _entry(header: bytes) -> tuple[bytes, ...]:

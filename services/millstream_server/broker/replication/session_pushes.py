@@ -74,7 +74,7 @@ class FollowerCursor(PushedPartition):
     def read_offset(self) -> int:
         """The offset to read from. It is never below the log start offset, which may be inside the
         batch that the follower needs."""
-        return max(self.transfer.next_offset, self.replica.start_offset)
+        return max(self.transfer.next_offset, self.replica.log.start_offset)
 
     def read_newest(self, bytes_max: int) -> Run | None:
         """See ``PushedPartition``. A transfer on the catch-up lane must change lanes first."""
@@ -112,7 +112,7 @@ class FollowerCursor(PushedPartition):
 
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
-        deleted = 0 < self.transfer.next_offset <= self.replica.start_offset
+        deleted = 0 < self.transfer.next_offset <= self.replica.log.start_offset
         producers = self._producers() if deleted else b""
         return progress_entry(self.key, self.transfer, *self.tell_progress(), producers)
 

@@ -4,8 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
-import grpc
-
 from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -14,9 +12,9 @@ from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.search.partition_search import PartitionSearch
 from millstream_server.broker.search.position import PartitionRange
+from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.errors import error_of
-from millstream_server.runtime.rpc.forwarding import call_options
+from millstream_server.runtime.rpc.forwarding import forward
 
 _Response = TypeVar("_Response")
 
@@ -80,10 +78,13 @@ class Leaders:
     ) -> pb.SearchSpanResponse:
         """Search a span. Retries for as long as a failover may take, and then raises
         ServiceError."""
-        give_up_ms = None
+        give_up_ms, account = None, self._caller.account
+        await account.wait((SEARCH_TIME,))
         while True:
             try:
-                return await self._search_once(partition, request)
+                response = await self._search_once(partition, request)
+                account.charge(SEARCH_TIME, response.worker_us / 1e6)
+                return response
             except ServiceError as error:
                 give_up_ms = give_up_ms or self._give_up_ms()
                 is_late = self._context.clock.monotonic_ms() > give_up_ms
@@ -128,13 +129,8 @@ class Leaders:
         timeout_s: float,
     ) -> _Response:
         """Call a leader. Raises ServiceError, which is UNSUPPORTED if the leader is too old."""
-        try:
-            return await method(request, **call_options(self._caller, timeout_s))
-        except grpc.RpcError as error:
-            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                message = f"node {leader} must be upgraded before its partitions can be searched"
-                raise ServiceError(Reason.UNSUPPORTED, message) from None
-            raise error_of(error) from None
+        message = f"node {leader} must be upgraded before its partitions can be searched"
+        return await forward(method, request, self._caller, timeout_s, if_unimplemented=message)
 
     def _leader(self, partition: PartitionRange) -> int:
         topic = self._routing.image.topics.get(partition.topic_id)

@@ -34,7 +34,10 @@ class PartitionSearch:
             found = response.ranges.add()
             try:
                 replica = self._replicas.find(wanted.topic_id, wanted.partition)
-                found.start_offset, found.size_bytes = replica.start_offset, replica.log.size_bytes
+                found.start_offset, found.size_bytes = (
+                    replica.log.start_offset,
+                    replica.log.size_bytes,
+                )
                 found.end_offset = self._reader.end_offset(replica)
                 self._reader.latest_offset(replica)
             except ServiceError as error:
@@ -49,7 +52,7 @@ class PartitionSearch:
         end = request.end_offset
         if end > self._reader.end_offset(replica) and end > self._reader.latest_offset(replica):
             raise ServiceError(Reason.LOG_TRUNCATED, f"the log no longer reaches offset {end}")
-        deleted = range(request.start_offset, min(end, replica.start_offset))
+        deleted = range(request.start_offset, min(end, replica.log.start_offset))
         if deleted:  # A local caller retries with the same request, so it must not change.
             request = copy.copy(request)
             request.start_offset = deleted.stop

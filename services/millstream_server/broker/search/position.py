@@ -1,7 +1,7 @@
 """How far a search has come in each partition, and the cursor that stores this. No I/O."""
 
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import groupby, pairwise
 
 from google.protobuf.message import DecodeError
@@ -104,17 +104,25 @@ class Position:
         self.following = False
         #: Sorted by topic and partition.
         self.ranges: list[PartitionRange] = []
+        #: The ranges that the caller may no longer read, with the denials. They are not searched,
+        #: but stay in the cursor, so that a later call can continue them.
+        self.withheld: dict[PartitionRange, ServiceError] = {}
 
     def add(self, topics: Iterable[TopicState]) -> None:
         """Add a range for each partition that has none yet."""
-        known = {(one.topic_id, one.number) for one in self.ranges}
+        known = {(one.topic_id, one.number) for one in (*self.ranges, *self.withheld)}
         self.ranges += [
             PartitionRange(topic.name, topic.topic_id, number)
             for topic in topics
             for number in range(len(topic.partitions))
             if (topic.topic_id, number) not in known
         ]
-        self.ranges.sort(key=lambda one: (one.topic, one.topic_id, one.number))
+        self.ranges.sort(key=_order)
+
+    def withhold(self, denials: Mapping[str, ServiceError]) -> None:
+        """Stop searching the topics with these names."""
+        self.withheld |= {one: denials[one.topic] for one in self.ranges if one.topic in denials}
+        self.ranges = [one for one in self.ranges if one.topic not in denials]
 
     def begin_following(self, request: search_pb.SearchRequest) -> None:
         """Finish the search of the stored records.
@@ -125,7 +133,7 @@ class Position:
         """
         self.following = True
         has_limit = request.HasField("limit")
-        for one in self.ranges:
+        for one in (*self.ranges, *self.withheld):
             if has_limit:
                 # With a cursor, a limit of zero may be the remainder of a larger limit.
                 if one.failure is not None and (request.limit or request.cursor):
@@ -151,7 +159,8 @@ class Position:
             following=self.following,
             began_ms=self.began_ms,
         )
-        for (name, topic_id), ranges in groupby(self.ranges, lambda one: (one.topic, one.topic_id)):
+        kept = sorted((*self.ranges, *self.withheld), key=_order) if self.withheld else self.ranges
+        for (name, topic_id), ranges in groupby(kept, lambda one: (one.topic, one.topic_id)):
             partitions = cursor.topics.add(name=name, topic_id=topic_id).partitions
             for one in ranges:
                 entry = partitions.add(start_offset=one.start_offset, end_offset=one.end_offset)
@@ -196,6 +205,10 @@ class Position:
                     one.after = entry.after.timestamp_ms, entry.after.offset
                 position.ranges.append(one)
         return position
+
+
+def _order(one: PartitionRange) -> tuple[str, bytes, int]:
+    return one.topic, one.topic_id, one.number
 
 
 def _checksum(request: search_pb.SearchRequest) -> int:

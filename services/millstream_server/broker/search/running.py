@@ -206,7 +206,9 @@ class Search:
 
     def _failures(self) -> list[search_pb.SearchFailure]:
         position = self._position
-        failures: list[search_pb.SearchFailure] = []
+        failures = [
+            _failure_of(one, denial, permanent=False) for one, denial in position.withheld.items()
+        ]
         topics = self._context.cluster.image.topics
         for one in position.ranges:
             is_deleted = one.topic_id not in topics

@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 ENTRIES_MAX = 1000
@@ -14,8 +15,10 @@ _PATTERNS_MAX = 64
 class Scope:
     """Topic names and patterns."""
 
-    def __init__(self, entries: Sequence[str]) -> None:
-        """Raises ServiceError INVALID_REQUEST."""
+    def __init__(self, entries: Sequence[str], access: Access = UNRESTRICTED) -> None:
+        """A pattern selects only the topics that ``access`` permits. Raises ServiceError
+        INVALID_REQUEST."""
+        self._access = access
         patterns = list(filter(is_pattern, entries[:ENTRIES_MAX]))
         if not entries:
             raise _invalid("name at least one topic or pattern")
@@ -25,30 +28,50 @@ class Scope:
         self._any_pattern = _compile(*patterns)
         self._names = set(entries).difference(patterns)
 
+    @property
+    def has_patterns(self) -> bool:
+        """True if any entry is a pattern."""
+        return bool(self._patterns)
+
+    def skips(self, name: str) -> bool:
+        """True if no entry names this topic, and the caller may not read it. The result does not
+        depend on whether the topic exists."""
+        return name not in self._names and not self._access.permits(TOPIC, name)
+
     def includes(self, topic: TopicState) -> bool:
         """True if the topic is named, or matches a pattern."""
-        return topic.name in self._names or _matches(self._any_pattern, topic)
+        return topic.name in self._names or self._matches(self._any_pattern, topic)
 
     def topics(self, image: Image) -> list[TopicState]:
         """Return the topics in the scope."""
         return list(filter(self.includes, image.topics.values()))
 
-    def check(self, image: Image, *, with_patterns: bool) -> None:
-        """Raise ServiceError UNKNOWN_TOPIC if a name, or optionally a pattern, selects no topic."""
+    def check(self, image: Image, principal: str, *, with_patterns: bool) -> None:
+        """Raise ServiceError UNKNOWN_TOPIC if a name, or optionally a pattern, selects no topic.
+        The error is the same whether or not a pattern matches topics that ``principal`` may not
+        read."""
         for name in sorted(self._names):
             if image.topic(name) is None:
                 raise ServiceError(
                     Reason.UNKNOWN_TOPIC, f"there is no topic {name!r}", {"topic": name}
                 )
         for text, pattern in self._patterns.items() if with_patterns else ():
-            if not any(_matches(pattern, topic) for topic in image.topics.values()):
+            if any(self._matches(pattern, topic) for topic in image.topics.values()):
+                continue
+            if self._access.enforced:
                 raise ServiceError(
-                    Reason.UNKNOWN_TOPIC, f"no topic matches {text!r}", {"topic": text}
+                    Reason.UNKNOWN_TOPIC,
+                    f"no topic that {principal} may read matches {text!r}",
+                    {"topic": text, "principal": principal},
                 )
+            raise ServiceError(Reason.UNKNOWN_TOPIC, f"no topic matches {text!r}", {"topic": text})
 
-
-def _matches(pattern: Any, topic: TopicState) -> bool:
-    return not topic.internal and pattern.fullmatch(topic.name.encode()) is not None
+    def _matches(self, pattern: Any, topic: TopicState) -> bool:
+        return (
+            not topic.internal
+            and pattern.fullmatch(topic.name.encode()) is not None
+            and self._access.permits(TOPIC, topic.name)
+        )
 
 
 def _compile(*patterns: str) -> Any:

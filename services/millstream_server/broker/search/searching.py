@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import AsyncGenerator
 
 from millstream.v1 import search_service_pb2 as pb
+from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
@@ -16,12 +17,13 @@ from millstream_server.broker.search.request import check_query, starting_positi
 from millstream_server.broker.search.running import Search
 from millstream_server.broker.search.scanning.workers import Workers
 from millstream_server.broker.search.scope import Scope
+from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 
 _RETRY_AFTER_MS = 1000
 # Without a quorum, a search begins after this time with the topics that the broker knows.
 _REFRESH_S = 1.0
-# Every response lists a failure for each partition of the cursor that does not exist.
+# Every response lists a failure for each partition of the cursor that is missing or forbidden.
 _MISSING_PARTITIONS_MAX = 5000
 
 
@@ -49,10 +51,10 @@ class Searching:
             )
         self._running += 1
         try:
-            scope = Scope(request.topics)
+            scope = Scope(request.topics, caller.access)
             hints = check_query(request.query)
             position = starting_position(request, context.clock.wall_ms())
-            await self._select_topics(request, scope, position)
+            await self._select_topics(request, scope, position, caller)
             leaders = Leaders(context, self._routing, self._peers, self.partitions, caller)
             search = Search(context, leaders, request, scope, position, hints)
             async with contextlib.aclosing(search.responses()) as responses:
@@ -66,15 +68,20 @@ class Searching:
         await self._workers.close()
 
     async def _select_topics(
-        self, request: pb.SearchRequest, scope: Scope, position: Position
+        self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller
     ) -> None:
         # A pattern must also find a topic that was just created through another node.
         with contextlib.suppress(ServiceError, TimeoutError):
             async with asyncio.timeout(_REFRESH_S):
                 await self._routing.refresh()
+        if request.follow and scope.has_patterns and caller.access.enforced:
+            caller.access.allow_resumption()
+            _withhold_forbidden(position, scope, caller.access)
+        # The client can put any topic id into its cursor.
+        await caller.access.check(topics(one.topic_id for one in position.ranges))
         image = self._routing.image
         if not request.cursor:
-            scope.check(image, with_patterns=not request.follow)
+            scope.check(image, principal_text(caller.principal), with_patterns=not request.follow)
             position.add(scope.topics(image))
         missing = sum(image.partition(one.topic_id, one.number) is None for one in position.ranges)
         if missing > _MISSING_PARTITIONS_MAX:
@@ -85,3 +92,19 @@ class Searching:
             topic = image.topics.get(one.topic_id)
             if topic is not None and not (topic.name == one.topic and scope.includes(topic)):
                 raise ServiceError(Reason.INVALID_REQUEST, "cursor: it names other topics")
+
+
+def _withhold_forbidden(position: Position, scope: Scope, access: Access) -> None:
+    """Let a search that follows a pattern continue without the topics that have become forbidden.
+    If there are too many to list in every response, they stay, and the call is denied."""
+    forbidden = [one for one in position.ranges if scope.skips(one.topic)]
+    if len(forbidden) > _MISSING_PARTITIONS_MAX:
+        return
+    denials = {name: access.denial(TOPIC, name) for name in {one.topic: None for one in forbidden}}
+    position.withhold(
+        {
+            name: denial
+            for name, denial in denials.items()
+            if denial is not None and denial.reason is Reason.PERMISSION_DENIED
+        }
+    )

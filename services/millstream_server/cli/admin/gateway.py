@@ -1,5 +1,4 @@
-"""Calls the SDK for the commands and returns documents. Only this module uses the SDK's result
-types."""
+"""Calls the SDK for the commands that manage topics, groups and nodes, and returns documents."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -134,9 +133,26 @@ def select_topics(admin: "Admin", entries: Sequence[str]) -> list[dict[str, Any]
             (selected[entry],) = admin.describe_topics([entry])
         elif names := matching(entry, known):
             selected |= {name: known[name] for name in names}
+        elif principal := restricted_principal(admin):
+            raise UnknownTopicError(
+                f"no topic that {principal} may read matches {entry!r}",
+                details={"topic": entry, "principal": principal},
+            )
         else:
             raise UnknownTopicError(f"no topic matches {entry!r}", details={"topic": entry})
     return [_record(topic) for topic in selected.values()]
+
+
+def restricted_principal(admin: "Admin") -> str:
+    """Return the client's principal if ACLs restrict it, and otherwise the empty string."""
+    from millstream import UnsupportedError
+
+    try:
+        caller = admin.describe_caller()
+    except UnsupportedError:  # The node is older than ACLs.
+        return ""
+    is_restricted = caller.authorization_mode == "enforce" and not caller.super_user
+    return caller.principal if is_restricted else ""
 
 
 def create_topic(

@@ -23,7 +23,7 @@ def health(invocation: Invocation) -> None:
     try:
         assessment = assess_cluster(invocation)
     except Exception as error:  # noqa: BLE001 - Nagios needs a line and exit code 3 in any case
-        text = f"the check itself failed: {type(error).__name__}: {error}"
+        text = f"the check itself failed: {_reason(invocation, error)}"
         assessment = Assessment((Finding(Severity.UNKNOWN, text),), {})
     if invocation.output.for_people:
         print(assessment.nagios_line(), file=invocation.output.stdout)
@@ -32,9 +32,20 @@ def health(invocation: Invocation) -> None:
     raise Finished(int(assessment.severity))
 
 
+def _reason(invocation: Invocation, error: Exception) -> str:
+    from millstream import PermissionDeniedError
+
+    if isinstance(error, PermissionDeniedError):
+        return sentence_of(error, invocation.bootstrap_servers)
+    return f"{type(error).__name__}: {error}"
+
+
 def assess_cluster(invocation: Invocation) -> Assessment:
-    """Fetch the state of the cluster and assess it. An unreachable cluster is critical."""
-    from millstream import MillstreamError
+    """Fetch the state of the cluster and assess it. An unreachable cluster is critical.
+
+    Raises PermissionDeniedError, because a caller that sees only a part cannot assess the whole.
+    """
+    from millstream import MillstreamError, PermissionDeniedError
 
     try:
         with invocation.admin() as admin:
@@ -42,12 +53,16 @@ def assess_cluster(invocation: Invocation) -> Assessment:
             topics = gateway.list_topics(admin, include_internal=True)
             try:
                 quorum = gateway.describe_quorum(admin)
+            except PermissionDeniedError:
+                raise
             except MillstreamError:
                 quorum = None
             try:
                 disks = gateway.disk_problems(admin)
             except MillstreamError:
                 disks = {}  # a broker is down, which another finding reports
+    except PermissionDeniedError:
+        raise
     except MillstreamError as error:
         return unreachable(sentence_of(error, invocation.bootstrap_servers))
     return assess(cluster, topics, quorum, disks)

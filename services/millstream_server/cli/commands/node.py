@@ -1,6 +1,7 @@
 """``millstream serve`` and ``millstream format``: run a node, and prepare its data folder."""
 
 import os
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -10,6 +11,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config
+from millstream_server.cli.local.secured_folder import SecuredFolder
 
 if TYPE_CHECKING:  # other commands must work without the server's libraries
     from millstream_server.node.data_folder import FolderIdentity
@@ -122,6 +124,10 @@ def serve(
         "plaintext.allow": plaintext or None,
     }
     loaded = load_node_config(config, os.environ, _given(flags, settings))
+    if loaded.config.authentication_mode == "off":
+        SecuredFolder(Path(loaded.config.data_dir)).check_not_secured(
+            "start it with that command or with authentication.mode"
+        )
     from millstream_server.node.run import run_node
 
     raise Finished(run_node(loaded.config, loaded.unread_variables))

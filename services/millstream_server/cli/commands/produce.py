@@ -273,7 +273,7 @@ class _Sending:
     def _settle(self, pending_max: int) -> None:
         """Process finished sends. With more than ``pending_max`` unfinished ones, wait for the
         oldest."""
-        from millstream import MillstreamError
+        from millstream import MillstreamError, PermissionDeniedError
 
         pending = self._pending
         while pending and (len(pending) > pending_max or pending[0][1].done()):
@@ -282,7 +282,8 @@ class _Sending:
             try:
                 metadata = receipt.result(0 if self._aborted else limit_s)
             except MillstreamError as error:
-                self._aborted = self._aborted or not receipt.done()
+                is_denied = isinstance(error, PermissionDeniedError)
+                self._aborted = self._aborted or is_denied or not receipt.done()
                 self._fail(number, error)
                 continue
             self._delivered += 1

@@ -10,6 +10,7 @@ from millstream_server.cli.invocation.failures import CommandError, Finished
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config, require_server
+from millstream_server.cli.local.secured_folder import SecuredFolder
 
 if TYPE_CHECKING:
     from millstream_server.node.config import NodeConfig
@@ -19,6 +20,7 @@ DEFAULT_DATA = "millstream-data"
 DEFAULT_PORT = 9092
 _ADMIN_PORT = 9644
 _EMBEDDED_MARK = "node.json"
+_EMBEDDED_STEM = "node"
 _METADATA_NODES = 3
 _COORDINATORS = 2
 _KAFKA_KEY = "kafka.listener"
@@ -77,6 +79,14 @@ def up(
             "adding lines.",
         ),
     ] = False,
+    secure: Annotated[
+        bool,
+        typer.Option(
+            "--secure",
+            help="Require TLS and credentials, and enforce ACLs. The data folder keeps a "
+            "development CA and an admin token, and then starts only with this option.",
+        ),
+    ] = False,
     config: Annotated[
         str,
         typer.Option(
@@ -104,10 +114,17 @@ def up(
         raise CommandError(f"pass either --kafka-port or -X {_KAFKA_KEY}, not both")
     if kafka_port == 0:
         given[_KAFKA_KEY] = ""
-    if brokers:
-        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given, sample)
+    secured = SecuredFolder(folder) if secure else None
+    if secured:
+        # The TLS settings are still missing here, so the listeners must be accepted without them.
+        without_tls = {"plaintext.allow": "true", **given}
+        secured.check_no_conflict(load_node_config(config, os.environ, without_tls))
     else:
-        _up_embedded(invocation, folder, port, kafka_port, config, given, sample)
+        SecuredFolder(folder).check_not_secured("pass --secure")
+    if brokers:
+        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given, sample, secured)
+    else:
+        _up_embedded(invocation, folder, port, kafka_port, config, given, sample, secured)
 
 
 def _up_embedded(
@@ -118,11 +135,12 @@ def _up_embedded(
     config_path: str,
     given: dict[str, str],
     sample: bool,
+    secured: SecuredFolder | None,
 ) -> None:
     from millstream_server.cli.local.announcement import Announcement
     from millstream_server.cli.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
-    from millstream_server.runtime.network.addresses import join_address, split_address
+    from millstream_server.runtime.network.addresses import join_address, own_address, split_address
 
     if (folder / CONNECTION_FILE).exists():
         raise CommandError(
@@ -135,6 +153,7 @@ def _up_embedded(
         "auto.create.topics.enable": "true",
         "log.level": _log_level(invocation),
         **given,
+        **(secured.node_settings(_EMBEDDED_STEM) if secured else {}),
         "data.dir": str(folder),
         "listeners": given.get("listeners", f"127.0.0.1:{port}"),
     }
@@ -151,10 +170,37 @@ def _up_embedded(
     if node.speaks_kafka:
         kafka_address = join_address(*node.kafka_address(split_address(node.kafka_listener)[1]))
     address = node.advertised_listeners or node.listeners
+    if secured:
+        address = own_address(*split_address(address))
+        kafka_address = kafka_address and own_address(*split_address(kafka_address))
+        flags["cluster.id"] = _secure_embedded(secured, node, [address, kafka_address])
+        loaded = load_node_config(config_path, os.environ, flags)
     announcement = Announcement(
-        invocation.output, address, str(folder), kafka_address, sample=sample
+        invocation.output, address, str(folder), kafka_address, sample=sample, secured=secured
     )
     raise Finished(run_embedded(loaded, announcement))
+
+
+def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list[str]) -> str:
+    """Prepare the security files, and return the cluster id. The lock keeps a folder from being
+    marked as secured while another process serves it without security."""
+    from millstream_server.node.data_folder import DataFolder, DataFolderError
+    from millstream_server.runtime.network.addresses import split_address
+    from millstream_server.runtime.system.production import SystemFiles
+
+    hosts = [split_address(address)[0] for address in addresses if address]
+    folder = DataFolder(node.data_dir, SystemFiles())
+    Path(node.data_dir).mkdir(mode=0o700, parents=True, exist_ok=True)
+    try:
+        folder.lock()
+        if found := folder.read_identity():
+            folder.check_identity(found, node.cluster_id, node.node_id)
+        cluster_id = found.cluster_id if found else node.cluster_id
+        return secured.prepare(cluster_id, {_EMBEDDED_STEM: node.node_id}, hosts)
+    except DataFolderError as error:
+        raise CommandError(str(error)) from None
+    finally:
+        folder.unlock()
 
 
 def _with_fixed_port(listener: str) -> str:
@@ -218,6 +264,7 @@ def _up_cluster(
     config_path: str,
     given: dict[str, str],
     sample: bool,
+    secured: SecuredFolder | None,
 ) -> None:
     from millstream_server.cli.local.cluster_foreground import run_cluster
     from millstream_server.local_cluster import LocalCluster, PortsTakenError
@@ -246,6 +293,8 @@ def _up_cluster(
     first = kafka_port or port + brokers
     kafka_ports = range(first, first + brokers)
     counts = {"metadata": _METADATA_NODES, "broker": brokers, "coordinator": _COORDINATORS}
+    node_ids = {f"node-{number}": number for number in range(1, sum(counts.values()) + 1)}
+    own = {number: secured.node_settings(stem) for stem, number in node_ids.items() if secured}
     try:
         stored = stored_layout(folder, counts)
         cluster = LocalCluster.create(
@@ -258,6 +307,7 @@ def _up_cluster(
             kafka_ports=kafka_ports,
             cluster_id=stored.cluster_id if stored else "",
             config=config,
+            node_configs=own,
         )
     except ClusterShapeError as error:
         raise CommandError(f"{error}: choose another folder with --data") from None
@@ -267,7 +317,9 @@ def _up_cluster(
         for wanted, node in zip(kafka_ports, cluster.plan.with_role("broker"), strict=True):
             if node.kafka_port:
                 _check_kafka_port(invocation, wanted, node.kafka_port, is_asked=bool(kafka_port))
-        raise Finished(run_cluster(cluster, invocation.output, sample))
+        if secured:
+            secured.prepare(cluster.plan.cluster_id, node_ids)
+        raise Finished(run_cluster(cluster, invocation.output, sample, secured))
 
 
 def _log_level(invocation: Invocation) -> str:

@@ -7,6 +7,7 @@
 130  interrupted
 """
 
+import re
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ _ADVICE = {
     "COORDINATOR_LOADING": "try again in a moment",
     "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that is still in the log",
 }
+# The messages about these settings already say what to do.
+_LOGIN_SETTING = re.compile(r"\b(token|password|username|credentials|certificate|ssl\.|security\.)")
 
 
 class CommandError(Exception):
@@ -82,23 +85,41 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str, suggestion: st
     if "advertised_address" in error.details:
         return _flat(error.message)
     if error.code == "UNAVAILABLE":
-        if "sent no HTTP/2 settings" in error.message:  # a server is listening at the address
+        if "retry" in error.details:  # only a node's response has retry advice
+            return f"the cluster at {bootstrap_servers} is not ready: {_flat(error.message)}"
+        # In these cases, a server is listening at the address.
+        if "setting" in error.details or re.search(r"no HTTP/2 settings|\[SSL", error.message):
             return f"cannot reach the cluster at {bootstrap_servers}: {_flat(error.message)}"
         return (
             f"cannot reach the cluster at {bootstrap_servers}; start one with `millstream up`, or "
             f"name its brokers with -b host:port ({_flat(error.message or error.code)})"
         )
     text = _flat(error.message or error.code.lower().replace("_", " ")).rstrip(".")
+    if "quota" in error.details:
+        return f"{text}; `millstream quota list` shows the quotas"
     if error.code == "TIMED_OUT":
         return f"{text}; the cluster did not respond in time; try again, or raise --timeout"
     if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
         return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"
     if suggestion:
         return text + suggestion
-    advice = _ADVICE.get(error.code)
+    advice = _advice(error)
     if not advice:
         return text
     return f"{text} {advice}" if text.endswith("?") else f"{text}; {advice}"
+
+
+def _advice(error: "MillstreamError") -> str:
+    text = error.message
+    if error.code == "UNAUTHENTICATED" and "requires credentials" in text:
+        return "log in with --token-file, --user or MILLSTREAM_TOKEN"
+    if error.code == "UNAUTHENTICATED" and re.search("token.* (expired|revoked)", text):
+        return "an administrator can create a new one with `millstream token create`"
+    if error.code == "UNKNOWN_TOPIC" and "principal" in error.details:
+        return "check the pattern, or ask an administrator for the permission READ on the topics"
+    if error.code == "INVALID_CONFIG" and _LOGIN_SETTING.search(text):
+        return ""
+    return _ADVICE.get(error.code, "")
 
 
 def _flat(text: str) -> str:

@@ -8,10 +8,12 @@ import traceback
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from functools import cached_property
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from millstream_server.cli.invocation import credentials
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -57,7 +59,9 @@ class Invocation:
 
     output: Output
     # Client properties from --config and -X; always includes bootstrap.servers.
-    properties: Mapping[str, str] = field(default_factory=lambda: {BOOTSTRAP: DEFAULT_BOOTSTRAP})
+    properties: Mapping[str, str] = field(
+        default_factory=lambda: {BOOTSTRAP: DEFAULT_BOOTSTRAP}, repr=False
+    )
     timeout_s: float = DEFAULT_TIMEOUT_S
     assume_yes: bool = False
     dry_run: bool = False
@@ -67,11 +71,20 @@ class Invocation:
         """The addresses of the bootstrap brokers."""
         return self.properties[BOOTSTRAP]
 
+    @cached_property
+    def settings(self) -> Mapping[str, str]:
+        """The properties, with a password from the terminal if it is missing. Asking only now
+        lets a command report invalid arguments first. Raises UsageError."""
+        if "username" not in self.properties or "password" in self.properties:
+            return self.properties
+        password = credentials.ask_for_password(self.properties["username"])
+        return {**self.properties, "password": password}
+
     def admin(self) -> "Admin":
         """Create an admin client. Use it as a context manager."""
         from millstream import Admin
 
-        return Admin.from_config({**self._request_limits(), **self.properties})
+        return Admin.from_config({**self._request_limits(), **self.settings})
 
     def producer(self, extra: Mapping[str, Any]) -> "Producer":
         """Create a producer. The settings of -X and --config override ``extra``."""
@@ -79,30 +92,30 @@ class Invocation:
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
         limits = {"default.api.timeout.ms": whole_ms, "max.block.ms": whole_ms}
-        return Producer.from_config({**limits, **extra, **self.properties})
+        return Producer.from_config({**limits, **extra, **self.settings})
 
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
         """Create a consumer. The settings of -X and --config override ``extra``."""
         from millstream import Consumer
 
-        return Consumer.from_config({**self._request_limits(), **extra, **self.properties})
+        return Consumer.from_config({**self._request_limits(), **extra, **self.settings})
 
     def consumer_config(self, extra: Mapping[str, Any]) -> "ConsumerConfig":
         """Return the settings of the consumer that ``consumer`` creates."""
         from millstream import ConsumerConfig
 
-        return ConsumerConfig.resolve({**self._request_limits(), **extra, **self.properties})
+        return ConsumerConfig.resolve({**self._request_limits(), **extra, **self.settings})
 
     def client_config(self) -> "ClientConfig":
         """Return the settings that every client has."""
         from millstream._client.config import ClientConfig
 
-        return ClientConfig.resolve({**self._request_limits(), **self.properties})
+        return ClientConfig.resolve({**self._request_limits(), **self.settings})
 
     def without_commits(self) -> "Invocation":
         """Return an invocation whose consumers commit no offsets, even if -X or --config names a
         group and enables commits."""
-        return replace(self, properties={**self.properties, "enable.auto.commit": "false"})
+        return replace(self, properties={**self.settings, "enable.auto.commit": "false"})
 
     def confirm(self, question: str) -> None:
         """Ask the user for confirmation, unless --yes is set. Raises CommandError if the user
@@ -181,6 +194,26 @@ _CONNECTION_FLAGS: dict[str, Any] = {
             rich_help_panel=CONNECTION_SECTION,
         ),
     ],
+    "token_file": Annotated[
+        str,
+        typer.Option(
+            "--token-file",
+            metavar="FILE",
+            help="Log in with the token in this file. The default is `$MILLSTREAM_TOKEN_FILE`, or "
+            "the token in `$MILLSTREAM_TOKEN`.",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
+    "login_user": Annotated[
+        str,
+        typer.Option(
+            "--user",
+            metavar="NAME",
+            help="Log in as this user, and ask for the password unless `$MILLSTREAM_PASSWORD` is "
+            "set. The default is `$MILLSTREAM_USERNAME`.",
+            rich_help_panel=CONNECTION_SECTION,
+        ),
+    ],
     "timeout": Annotated[
         str,
         typer.Option(
@@ -199,6 +232,8 @@ _DEFAULTS: dict[str, Any] = {
     "bootstrap_servers": None,
     "properties": None,
     "config": "",
+    "token_file": "",
+    "login_user": "",
     "timeout": f"{DEFAULT_TIMEOUT_S:g}s",
     "assume_yes": False,
     "dry_run": False,
@@ -347,15 +382,21 @@ def build_invocation(common: Mapping[str, Any], environment: Mapping[str, str]) 
 
 
 def properties_of(common: Mapping[str, Any], environment: Mapping[str, str]) -> dict[str, str]:
-    """Merge the client settings. -b overrides -X, which overrides the file of --config, which
-    overrides the environment. Raises UsageError."""
+    """Merge the client settings. -b, --token-file and --user override -X, which overrides the
+    file of --config, which overrides the environment. Credentials in the environment override
+    those in the file of MILLSTREAM_CONFIG, which may be an administrator's. Raises UsageError."""
     properties: dict[str, str] = {
         BOOTSTRAP: environment.get("MILLSTREAM_BOOTSTRAP_SERVERS") or DEFAULT_BOOTSTRAP
     }
-    path = common.get("config") or environment.get("MILLSTREAM_CONFIG", "")
-    if path:
-        properties.update(read_properties_file(path))
-    properties.update(parse_assignments(common.get("properties") or (), "-X"))
+    if not common.get("config") and (path := environment.get("MILLSTREAM_CONFIG")):
+        properties = credentials.override(properties, read_properties_file(path))
+    properties = credentials.override(properties, credentials.from_environment(environment))
+    if path := common.get("config"):
+        properties = credentials.override(properties, read_properties_file(path))
+    assigned = parse_assignments(common.get("properties") or (), "-X")
+    properties = credentials.override(properties, assigned)
+    flags = {"token.file": common.get("token_file"), "username": common.get("login_user")}
+    properties = credentials.override(properties, {key: one for key, one in flags.items() if one})
     if common.get("bootstrap_servers"):
         properties[BOOTSTRAP] = ",".join(common["bootstrap_servers"])
     return properties

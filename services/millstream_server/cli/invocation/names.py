@@ -1,4 +1,4 @@
-"""Shell completion for the names of topics and groups, which it requests from the cluster."""
+"""Shell completion for the names of topics, groups, users and tokens, from the cluster."""
 
 import os
 from collections.abc import Callable
@@ -17,6 +17,21 @@ def complete_topic(ctx: typer.Context, incomplete: str) -> list[str]:
 def complete_group(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the group IDs that start with ``incomplete``."""
     return _names(ctx, incomplete, lambda admin: [group.group_id for group in admin.list_groups()])
+
+
+def complete_user(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the users with a password or a token whose names start with ``incomplete``."""
+
+    def users(admin: Any) -> list[str]:
+        with_tokens = (token.user for token in admin.list_tokens())
+        return list({*with_tokens, *(user.name for user in admin.list_users())})
+
+    return _names(ctx, incomplete, users)
+
+
+def complete_token(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the token IDs that start with ``incomplete``."""
+    return _names(ctx, incomplete, lambda admin: [token.token_id for token in admin.list_tokens()])
 
 
 def _names(ctx: typer.Context, incomplete: str, ask: Callable[[Any], list[str]]) -> list[str]:

@@ -82,6 +82,15 @@ class Output:
             self._yaml(document)
         self.stdout.flush()
 
+    def show_secret(self, name: str, secret: str, document: Mapping[str, Any]) -> None:
+        """Write a new secret alone, so that a shell can capture it. A document includes the secret
+        under ``name``."""
+        if self.for_people:
+            if self.stdout.isatty():
+                self.note(f"store this {name} now, because it cannot be shown again:")
+            print(secret, file=self.stdout)
+        self.show({**document, name: secret})
+
     def json_line(self, item: Any) -> None:
         """Write one item as a line of JSON."""
         print(json.dumps(item, ensure_ascii=False), file=self.stdout)

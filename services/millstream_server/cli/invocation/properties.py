@@ -17,7 +17,10 @@ def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
     for item in items:
         key, equals, value = item.partition("=")
         if not equals or not key.strip():
-            raise UsageError(f"{flag} {item}: write it as {flag} key=value")
+            # Imported here, because a successful command may not need the SDK at all.
+            from millstream._client.secrets import masked
+
+            raise UsageError(f"{flag} {masked(item)}: write it as {flag} key=value")
         out[key.strip()] = value.strip()
     return out
 

@@ -34,6 +34,15 @@ def require_server() -> None:
             )
 
 
+def require_cryptography() -> None:
+    """Raise CommandError if the library that creates certificates is missing."""
+    if importlib.util.find_spec("cryptography") is None:
+        raise CommandError(
+            "creating certificates needs cryptography: install it with pip install "
+            "'millstream[cli]'"
+        )
+
+
 def load_node_config(
     path: str, environment: "Mapping[str, str]", flags: "Mapping[str, Any]"
 ) -> "LoadedConfig":

@@ -6,17 +6,23 @@ import time
 from collections.abc import Callable
 from types import FrameType
 
+from millstream_metadata.metadata_version import highest_allowed
 from millstream_server.cli.invocation.failures import EXIT_OK, CommandError
 from millstream_server.cli.invocation.output import Output
-from millstream_server.cli.local.announcement import Announcement
+from millstream_server.cli.local.announcement import VERSION_WAIT_S, Announcement
+from millstream_server.cli.local.secured_folder import SecuredFolder
 from millstream_server.local_cluster import ClusterStartError, LocalCluster
+from millstream_server.local_cluster.readiness import metadata_version
 
 _WATCH_PERIOD_S = 0.5
+_VERSION_PERIOD_S = 0.05
 # The pause keeps a node that crashes repeatedly from using all the CPU.
 _RESTART_PAUSE_S = 2.0
 
 
-def run_cluster(cluster: LocalCluster, output: Output, sample: bool) -> int:
+def run_cluster(
+    cluster: LocalCluster, output: Output, sample: bool, secured: SecuredFolder | None
+) -> int:
     """Run the cluster until SIGINT or SIGTERM, and return the exit code.
 
     A second signal during the shutdown kills the nodes. Raises CommandError if the cluster does not
@@ -25,7 +31,7 @@ def run_cluster(cluster: LocalCluster, output: Output, sample: bool) -> int:
     from millstream_server.node.data_folder import DataFolderError
 
     addresses = cluster.bootstrap_servers, str(cluster.plan.folder), cluster.kafka_bootstrap
-    announcement = Announcement(output, *addresses, sample=sample)
+    announcement = Announcement(output, *addresses, sample=sample, secured=secured)
     stopping = threading.Event()
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -39,6 +45,7 @@ def run_cluster(cluster: LocalCluster, output: Output, sample: bool) -> int:
     try:
         with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
             cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
+        _wait_for_metadata_version(cluster, output, stopping)
         announcement.ready()
         _watch(cluster, output, stopping)
     except _Stopped:
@@ -69,6 +76,20 @@ def _until(
         progress(ready, total)
 
     return step
+
+
+def _wait_for_metadata_version(
+    cluster: LocalCluster, output: Output, stopping: threading.Event
+) -> None:
+    nodes = cluster.plan.with_role("metadata")
+    wanted = highest_allowed(nodes[0].config.get("metadata.version.max", 0))
+    deadline = time.monotonic() + VERSION_WAIT_S
+    while all(metadata_version("127.0.0.1", node.admin_port) < wanted for node in nodes):
+        if stopping.wait(_VERSION_PERIOD_S):
+            raise _Stopped
+        if time.monotonic() >= deadline:
+            output.note("the metadata version is not raised yet, so newer features are unavailable")
+            return
 
 
 def _watch(cluster: LocalCluster, output: Output, stopping: threading.Event) -> None:

@@ -1,7 +1,7 @@
 """Runs the embedded node of ``millstream up``, and prints a line when it is ready."""
 
 from millstream_server.cli.invocation.failures import CommandError
-from millstream_server.cli.local.announcement import Announcement
+from millstream_server.cli.local.announcement import VERSION_WAIT_S, Announcement
 from millstream_server.local_cluster.formatting import format_data_folder
 from millstream_server.node.config_sources import LoadedConfig
 from millstream_server.node.data_folder import DataFolderError
@@ -20,4 +20,10 @@ def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
         pass
     except DataFolderError as error:
         raise CommandError(str(error)) from None
-    return run_node(config, loaded.unread_variables, announcement.ready, announcement.stopping)
+    return run_node(
+        config,
+        loaded.unread_variables,
+        announcement.ready,
+        announcement.stopping,
+        version_wait_s=VERSION_WAIT_S,
+    )

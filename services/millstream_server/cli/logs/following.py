@@ -1,6 +1,7 @@
 """Prints the hits of ``millstream tail``."""
 
 from millstream import MillstreamError, SearchHit
+from millstream_server.cli.admin.gateway import restricted_principal
 from millstream_server.cli.logs.hit_writers import line_writer
 from millstream_server.cli.logs.session import Session
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
@@ -44,12 +45,19 @@ def _note_waiting(session: Session) -> None:
         try:
             with session.invocation.admin() as admin:
                 known = [topic.name for topic in admin.list_topics()]
+                principal = restricted_principal(admin)
+            # A listing also has the topics that the user may describe, but not read.
+            unmatched = [
+                one
+                for one in patterns
+                if not matching(one, known) or (principal and not session.can_read(one))
+            ]
         except MillstreamError as error:
             session.screen.warn(f"cannot check which topics match: {error.message}")
             return
-        for pattern in patterns:
-            if not matching(pattern, known):
-                ending = suggest_topic(pattern, known) or "; waiting for one."
-                session.screen.note(f"No topic matches {pattern!r} yet{ending}")
+        subject = f"No topic that {principal} may read" if principal else "No topic"
+        for pattern in unmatched:
+            ending = suggest_topic(pattern, known) or "; waiting for one."
+            session.screen.note(f"{subject} matches {pattern!r} yet{ending}")
     if has_partitions and not session.hits and session.screen.is_terminal:
         session.screen.note("Waiting for new hits. Ctrl-C stops.")

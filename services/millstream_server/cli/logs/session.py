@@ -14,6 +14,7 @@ from millstream import (
     SearchHit,
     SearchPage,
     SearchProgress,
+    UnknownTopicError,
 )
 from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_OK, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
@@ -40,6 +41,7 @@ class Session:
         # The outages and the other failures that have been reported.
         self._unavailable: set[tuple[str, int]] = set()
         self._losses: set[SearchFailure] = set()
+        self._forbidden: set[str] = set()
 
     def pages(self, **options: Any) -> Iterator[SearchPage]:
         """Yield the pages of ``millstream.search`` with these options."""
@@ -63,11 +65,23 @@ class Session:
         self.hits = sum(one.count for one in counts)
         return counts
 
+    def can_read(self, pattern: str) -> bool:
+        """Return True unless the cluster reports that the pattern selects no topic."""
+        try:
+            list(millstream.search([pattern], limit=0, **self._settings()))
+        except UnknownTopicError:
+            return False
+        return True
+
     def report_failures(self) -> None:
         """Name each partition that could not be searched, unless it has been named already."""
         for one in self.progress.failures:
             place, name = (one.topic, one.partition), f"{one.topic}:{one.partition}"
-            if self._follows and not one.permanent:
+            if self._follows and one.error == "PERMISSION_DENIED":
+                if one.topic not in self._forbidden:
+                    self._forbidden.add(one.topic)
+                    self.report_missing(f"{one.message}; continuing without that topic")
+            elif self._follows and not one.permanent:
                 if place not in self._unavailable:
                     self._unavailable.add(place)
                     self.report_missing(f"{name} is unavailable: {one.message}")
@@ -85,6 +99,12 @@ class Session:
         for topic, partition in sorted(self._unavailable - failing):
             self.screen.warn(f"{topic}:{partition} is available again")
         self._unavailable &= failing
+        forbidden = {
+            one.topic for one in self.progress.failures if one.error == "PERMISSION_DENIED"
+        }
+        for topic in sorted(self._forbidden - forbidden):
+            self.screen.warn(f"{topic} may be read again")
+        self._forbidden &= forbidden
 
     def report_missing(self, text: str) -> None:
         """Warn that a part of the result is missing."""

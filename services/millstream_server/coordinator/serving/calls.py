@@ -14,11 +14,13 @@ from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
-from millstream_server.coordinator.serving import messages
+from millstream_server.coordinator.serving import hiding, messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
+from millstream_server.runtime.rpc.access import CLUSTER, GROUP, TOPIC, Access, Operation
+from millstream_server.runtime.rpc.access import topics as topic_resources
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Stream
 
@@ -37,7 +39,7 @@ class CoordinatorCalls:
         self._admission = admission
         self._end_offsets = end_offsets
         self._config = config
-        self._unary: Mapping[str, Callable[[Any], Awaitable[Message]]] = {
+        self._unary: Mapping[str, Callable[[Any, Access], Awaitable[Message]]] = {
             "FetchOffsets": self._fetch_offsets,
             "CommitOffsets": self._commit_offsets,
             "ResetOffsets": self._reset_offsets,
@@ -53,9 +55,9 @@ class CoordinatorCalls:
         """See ``LocalCoordinator``."""
         return self._shards.serves(group_id)
 
-    async def answer(self, method: str, request: Any) -> Message:
+    async def answer(self, method: str, request: Any, access: Access) -> Message:
         """See ``LocalCoordinator``."""
-        return await self._unary[method](request)
+        return await self._unary[method](request, access)
 
     async def session(self, first: pb.SessionRequest, caller: Caller, stream: Stream) -> None:
         """See ``LocalCoordinator``."""
@@ -65,7 +67,7 @@ class CoordinatorCalls:
         self._streams += 1
         member = MemberSessionStream(
             self._stream_number,
-            caller.address,
+            caller,
             self._shards,
             self._admission,
             self._end_offsets,
@@ -76,7 +78,9 @@ class CoordinatorCalls:
         finally:
             self._streams -= 1
 
-    async def _fetch_offsets(self, request: pb.FetchOffsetsRequest) -> pb.FetchOffsetsResponse:
+    async def _fetch_offsets(
+        self, request: pb.FetchOffsetsRequest, access: Access
+    ) -> pb.FetchOffsetsResponse:
         self._admission.check_group_id(request.group_id)
         shard = self._shards.of_group(request.group_id)
         await self._shards.catch_up(messages.named_in_partitions(request.partitions))
@@ -85,16 +89,22 @@ class CoordinatorCalls:
         found = await fetch_offsets(
             shard, self._end_offsets, request.group_id, wanted if request.partitions else None
         )
-        return pb.FetchOffsetsResponse(
+        response = pb.FetchOffsetsResponse(
             offsets=[messages.committed_offset(*entry, topics) for entry in found]
         )
+        hiding.hide_in_offsets(response, access)
+        return response
 
-    async def _commit_offsets(self, request: pb.CommitOffsetsRequest) -> pb.CommitOffsetsResponse:
+    async def _commit_offsets(
+        self, request: pb.CommitOffsetsRequest, access: Access
+    ) -> pb.CommitOffsetsResponse:
         return pb.CommitOffsetsResponse(
             results=await self._change_offsets(request.group_id, request.offsets, reset=False)
         )
 
-    async def _reset_offsets(self, request: pb.ResetOffsetsRequest) -> pb.ResetOffsetsResponse:
+    async def _reset_offsets(
+        self, request: pb.ResetOffsetsRequest, access: Access
+    ) -> pb.ResetOffsetsResponse:
         if not request.HasField("to"):
             if request.topics:
                 raise ServiceError(Reason.INVALID_REQUEST, "topics: `to` must be set as well")
@@ -104,7 +114,8 @@ class CoordinatorCalls:
         if request.offsets:
             raise ServiceError(Reason.INVALID_REQUEST, "offsets: cannot be combined with `to`")
         self._admission.check_group_id(request.group_id)
-        partitions = await self._partitions_to_reset(request)
+        partitions = await self._partitions_to_reset(request, access)
+        await access.check(topic_resources(topic_id for topic_id, _ in partitions))
         self._admission.check_offset_count(len(partitions))
         found = await self._end_offsets.at(partitions, request.to)
         entries = [
@@ -122,9 +133,11 @@ class CoordinatorCalls:
                 result.offset = entry.offset
         return pb.ResetOffsetsResponse(results=results)
 
-    async def _partitions_to_reset(self, request: pb.ResetOffsetsRequest) -> list[Partition]:
+    async def _partitions_to_reset(
+        self, request: pb.ResetOffsetsRequest, access: Access
+    ) -> list[Partition]:
         """Return all partitions of the named topics. If the request names no topics, return the
-        partitions in which the group has committed offsets."""
+        visible partitions in which the group has committed offsets."""
         await self._shards.catch_up((name, ()) for name in request.topics)
         topics = self._shards.topics
         unknown = [name for name in request.topics if name not in topics.by_name]
@@ -139,7 +152,11 @@ class CoordinatorCalls:
         committed = await self._shards.of_group(request.group_id).call(
             lambda core, _: core.offsets.fetch(request.group_id, None)
         )
-        found = [partition for partition, _ in committed if partition[0] in topics.by_id]
+        found = [
+            (topic_id, number)
+            for (topic_id, number), _ in committed
+            if topic_id in topics.by_id and access.permits(TOPIC, topic_id, Operation.DESCRIBE)
+        ]
         if not found:
             raise ServiceError(
                 Reason.NO_COMMITTED_OFFSET,
@@ -169,7 +186,9 @@ class CoordinatorCalls:
         )
         return messages.commit_results(entries, commits, outcomes)
 
-    async def _delete_offsets(self, request: pb.DeleteOffsetsRequest) -> pb.DeleteOffsetsResponse:
+    async def _delete_offsets(
+        self, request: pb.DeleteOffsetsRequest, access: Access
+    ) -> pb.DeleteOffsetsResponse:
         self._admission.check_group_id(request.group_id)
         shard = self._shards.of_group(request.group_id)
         await self._shards.catch_up(messages.named_in_partitions(request.partitions))
@@ -177,18 +196,28 @@ class CoordinatorCalls:
         await shard.call(lambda core, _: core.offsets.delete(request.group_id, partitions))
         return pb.DeleteOffsetsResponse()
 
-    async def _list_groups(self, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
+    async def _list_groups(
+        self, request: pb.ListGroupsRequest, access: Access
+    ) -> pb.ListGroupsResponse:
         groups = await self._shards.list_groups(messages.group_states(request.states))
+        if not access.permits(CLUSTER.type, ""):
+            groups = [one for one in groups if access.permits(GROUP, one.group_id)]
         return group_page(list(map(messages.group_summary, groups)), request)
 
-    async def _describe_group(self, request: pb.DescribeGroupRequest) -> pb.DescribeGroupResponse:
+    async def _describe_group(
+        self, request: pb.DescribeGroupRequest, access: Access
+    ) -> pb.DescribeGroupResponse:
         self._admission.check_group_id(request.group_id)
         self._shards.check_used(request.group_id)
         shard = self._shards.of_group(request.group_id)
         group = await shard.call(lambda core, _: core.groups.describe(request.group_id))
-        return messages.described_group(group, shard.lease.shard, self._shards.topics)
+        response = messages.described_group(group, shard.lease.shard, self._shards.topics)
+        hiding.hide_in_group(response, access)
+        return response
 
-    async def _delete_group(self, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
+    async def _delete_group(
+        self, request: pb.DeleteGroupRequest, access: Access
+    ) -> pb.DeleteGroupResponse:
         self._admission.check_group_id(request.group_id)
         self._shards.check_used(request.group_id)
         await self._shards.of_group(request.group_id).call(

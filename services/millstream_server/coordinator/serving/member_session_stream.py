@@ -10,9 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import grpc
+from msgspec.structs import replace
 
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import group_coordinator_service_pb2 as pb
@@ -27,12 +29,13 @@ from millstream_server.coordinator.groups.state.changes import (
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.serving import messages
+from millstream_server.coordinator.serving import hiding, messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.network.addresses import peer_host
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Stream
 
 
@@ -42,14 +45,15 @@ class MemberSessionStream:
     def __init__(
         self,
         number: int,
-        peer: str,
+        caller: Caller,
         shards: GroupShards,
         admission: Admission,
         end_offsets: EndOffsets,
         config: CoordinatorConfig,
     ) -> None:
         self._number = number
-        self._client_host = peer_host(peer)
+        self._client_host = peer_host(caller.address)
+        self._access = caller.access
         self._shards = shards
         self._admission = admission
         self._end_offsets = end_offsets
@@ -81,7 +85,9 @@ class MemberSessionStream:
 
     def push(self, message: AssignmentPush) -> None:
         """Send an assignment."""
-        self._send(pb.SessionResponse(assignment=messages.assignment(message, self._shards.topics)))
+        assignment = messages.assignment(message, self._shards.topics)
+        hiding.hide_in_assignment(assignment, self._access)
+        self._send(pb.SessionResponse(assignment=assignment))
 
     def end(self, error: ServiceError) -> None:
         """End the stream with an error, after sending everything before it."""
@@ -169,9 +175,11 @@ class MemberSessionStream:
     def _join(self, correlation_id: int, message: pb.Join) -> None:
         if self._shard is not None and message.group_id != self._group_id:
             raise ServiceError(Reason.INVALID_REQUEST, "group_id: a stream belongs to one group")
+        hiding.ignore_hidden_names(message.owned, self._access)
         request = self._admission.check_join(
             messages.join_request(message, self._client_host, self._shards.topics)
         )
+        request = replace(request, may_see=partial(hiding.may_read, self._access))
         if self._member_id and request.member_id != self._member_id:
             raise ServiceError(Reason.INVALID_REQUEST, "member_id: a stream belongs to one member")
         shard = self._shards.of_group(request.group_id)
@@ -192,6 +200,7 @@ class MemberSessionStream:
 
     def _heartbeat(self, shard: GroupRuntime, correlation_id: int, message: pb.Heartbeat) -> None:
         self._check_member(message.member_id)
+        hiding.ignore_hidden_names(message.owned, self._access)
         request = HeartbeatRequest(
             self._group_id,
             self._member_id,

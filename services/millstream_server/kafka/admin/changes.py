@@ -11,6 +11,7 @@ from google.protobuf.message import Message
 
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
@@ -102,6 +103,8 @@ def errors_into(*results: Result) -> Iterator[None]:
     except ServiceError as error:
         for result in results:
             result.error_code, result.error_message = error.reason.kafka_code, error.message
+            if "quota" in error.metadata:
+                result.error_code = ErrorCode.THROTTLING_QUOTA_EXCEEDED
 
 
 def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:

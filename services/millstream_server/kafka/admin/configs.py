@@ -20,7 +20,7 @@ from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.access import CLUSTER, Resource, topics
+from millstream_server.runtime.rpc.access import CLUSTER, TOPIC, Resource
 
 # Kafka's numbers for kinds of resources, and for operations on a setting.
 _TOPIC, _BROKER = 2, 4
@@ -30,9 +30,12 @@ _resource = attrgetter("resource_type", "resource_name")
 
 def configured_resources(request: Any) -> list[Resource]:
     """Return the resources of any of the three requests. A broker's settings are the cluster's."""
-    named = topics(one.resource_name for one in request.resources if one.resource_type == _TOPIC)
-    others = any(one.resource_type != _TOPIC for one in request.resources)
-    return [*named, CLUSTER] if others else named
+    return list(dict.fromkeys(map(configured_resource, request.resources)))
+
+
+def configured_resource(entry: Any) -> Resource:
+    """Return the resource of one entry of a request."""
+    return Resource(TOPIC, entry.resource_name) if entry.resource_type == _TOPIC else CLUSTER
 
 
 class Configs:

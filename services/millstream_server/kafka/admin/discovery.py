@@ -23,7 +23,9 @@ from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID, Pieces
 from millstream_server.kafka.protocol.messages import describe_cluster, metadata
+from millstream_server.kafka.protocol.operations import authorized_operations
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC, Access, Operation, ResourceType
 
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.
@@ -74,7 +76,15 @@ class Discovery:
     async def describe_topics(self, request: metadata.MetadataRequest, call: Call) -> bytes:
         """Serve Metadata, and return the encoded response."""
         self._check_in_touch(call)
-        question = _question(request, call.version)
+        question = _question(request, call)
+        access = call.caller.access
+        # A response that depends on the caller's permissions is not cached.
+        shared = not access.restricted or not (
+            question.topics is None
+            or question.topic_operations
+            or question.cluster_operations
+            or call.amendments
+        )
         named = (find_topic(self._plane.image, one) for one in question.topics or ())
         await self._departures.wait_for_successors(list(filter(None, named)), call.version)
         errors: dict[_Wanted, ErrorCode] = {}
@@ -84,14 +94,17 @@ class Discovery:
             errors = await self._find(
                 question.topics, call, create=request.allow_auto_topic_creation
             )
-        if question in self._kept:
+        if shared and question in self._kept:
             return self._kept[question]
         self._report_missing_listeners()
-        response = _response(self._plane.image, question, errors, self._departures)
+        response = _response(self._plane.image, question, errors, self._departures, access)
+        amendments, call.amendments = call.amendments, ()
+        for amend in amendments:
+            amend(response)
         pieces: Pieces = []
         metadata.API.writers[call.version](pieces, response)
         encoded = b"".join(pieces)
-        if not any(topic.error_code for topic in response.topics):
+        if shared and not any(topic.error_code for topic in response.topics):
             self._keep(question, encoded)
         return encoded
 
@@ -121,7 +134,7 @@ class Discovery:
             for node in nodes
         ]
         if request.include_cluster_authorized_operations:
-            response.cluster_authorized_operations = listing.CLUSTER_OPERATIONS
+            response.cluster_authorized_operations = _cluster_operations(call.caller.access)
         return response
 
     def _check_in_touch(self, call: Call) -> None:
@@ -155,7 +168,10 @@ class Discovery:
         names = [
             str(one)
             for one, code in errors.items()
-            if create and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and one != OFFSETS_TOPIC
+            if create
+            and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            and one != OFFSETS_TOPIC
+            and call.caller.access.denial(TOPIC, one, Operation.CREATE) is None
         ]
         if names:
             errors.update(dict.fromkeys(names, await self._create(names, call)))
@@ -206,20 +222,21 @@ class Discovery:
         self._kept_bytes = 0
 
 
-def _question(request: metadata.MetadataRequest, version: int) -> _Question:
+def _question(request: metadata.MetadataRequest, call: Call) -> _Question:
     topics: tuple[_Wanted, ...] | None = None
     # Version 0 has no null, and asks for all topics by naming none.
-    if request.topics is not None and (request.topics or version > 0):
-        topics = tuple(dict.fromkeys(map(_wanted, request.topics)))
+    if request.topics is not None and (request.topics or call.version > 0 or call.amendments):
+        topics = tuple(dict.fromkeys(map(wanted_topic, request.topics)))
     return _Question(
-        version,
+        call.version,
         topics,
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
     )
 
 
-def _wanted(topic: metadata.MetadataRequestTopic) -> _Wanted:
+def wanted_topic(topic: metadata.MetadataRequestTopic) -> _Wanted:
+    """Return the name or the id that selects a topic. The id has precedence."""
     return topic.topic_id if topic.name is None or topic.topic_id != NO_UUID else topic.name
 
 
@@ -234,13 +251,19 @@ def _why_missing(wanted: _Wanted) -> ErrorCode:
 
 
 def _response(
-    image: Image, question: _Question, errors: Mapping[_Wanted, ErrorCode], departures: Departures
+    image: Image,
+    question: _Question,
+    errors: Mapping[_Wanted, ErrorCode],
+    departures: Departures,
+    access: Access,
 ) -> metadata.MetadataResponse:
     nodes = listing.listed_nodes(image)
     listed = {node.node_id for node in nodes}
     online = {node.node_id for node in nodes if not node.log_dir_offline}
     topics = []
     for wanted in sorted(image.topic_ids) if question.topics is None else question.topics:
+        if question.topics is None and not access.permits(TOPIC, wanted):
+            continue
         topic = find_topic(image, wanted)
         if topic is None:
             # When in doubt, return an error after which clients retry and keep their records.
@@ -248,7 +271,9 @@ def _response(
         else:
             found = listing.listed_topic(topic, listed, online, question.version)
         if question.topic_operations:
-            found.topic_authorized_operations = listing.TOPIC_OPERATIONS
+            found.topic_authorized_operations = authorized_operations(
+                access, TOPIC, found.name or ""
+            )
         topics.append(found)
     named = list(filter(None, (find_topic(image, one) for one in question.topics or ())))
     nodes += departures.still_listed(image, named, question.version)
@@ -267,8 +292,13 @@ def _response(
         topics=topics,
     )
     if question.cluster_operations:
-        response.cluster_authorized_operations = listing.CLUSTER_OPERATIONS
+        response.cluster_authorized_operations = _cluster_operations(access)
     return response
+
+
+def _cluster_operations(access: Access) -> int:
+    kind = ResourceType.CLUSTER
+    return authorized_operations(access, kind) if access.permits(kind, "") else 0
 
 
 def _missing_topic(wanted: _Wanted, code: ErrorCode) -> metadata.MetadataResponseTopic:

@@ -23,6 +23,7 @@ from millstream_server.kafka.protocol.messages.elect_leaders import (
     ReplicaElectionResult,
 )
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC, Operation
 
 _PREFERRED, _UNCLEAN = 0, 1
 _KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_KIND_UNCLEAN}
@@ -31,7 +32,8 @@ _KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_
 async def elect_leaders(
     changes: Changes, request: ElectLeadersRequest, call: Call
 ) -> ElectLeadersResponse:
-    """Hold elections in the partitions that are named, or in all that need one."""
+    """Hold elections in the partitions that are named, or in all that need one. In the latter case,
+    the response omits the topics that the caller may not describe."""
     kind = request.election_type
     if kind not in _KINDS:
         return ElectLeadersResponse(error_code=ErrorCode.INVALID_REQUEST)
@@ -62,6 +64,8 @@ async def elect_leaders(
         replica_election_results=[
             ReplicaElectionResult(topic=name, partition_result=found)
             for name, found in by_topic(results)
+            if request.topic_partitions is not None
+            or call.caller.access.permits(TOPIC, name, Operation.DESCRIBE)
         ]
     )
 

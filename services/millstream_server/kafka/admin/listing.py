@@ -12,11 +12,6 @@ from millstream_server.kafka.protocol.messages.metadata import (
     MetadataResponseTopic,
 )
 
-# There are no ACLs, so a client may perform every operation. Bits are numbered by Kafka's
-# operations: read 3, write 4, create 5, delete 6, alter 7, describe 8, cluster action 9, describe
-# configs 10, alter configs 11, idempotent write 12.
-TOPIC_OPERATIONS = sum(1 << bit for bit in (3, 4, 5, 6, 7, 8, 10, 11))
-CLUSTER_OPERATIONS = sum(1 << bit for bit in (5, 7, 8, 9, 10, 11, 12))
 _NOBODY = -1
 _FIRST_VERSION_WITH_LISTENER_NOT_FOUND = 6
 

@@ -127,7 +127,10 @@ class Logs:
         if request.topics is not None:
             wanted = {(one.topic, number) for one in request.topics for number in one.partitions}
         answer = await log_dirs.describe_log_dirs(
-            self._broker.replicas, self._broker.path, public.DescribeLogDirsRequest()
+            self._broker.replicas,
+            self._broker.path,
+            public.DescribeLogDirsRequest(),
+            call.caller.access,
         )
         return describe.DescribeLogDirsResponse(
             results=[_directory(one, wanted) for one in answer.log_dirs]

@@ -21,6 +21,7 @@ from millstream_server.kafka.admin.partition_results import (
 from millstream_server.kafka.protocol.messages import alter_partition_reassignments as alter
 from millstream_server.kafka.protocol.messages import list_partition_reassignments as ongoing
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC
 
 
 async def alter_reassignments(
@@ -105,6 +106,7 @@ async def list_reassignments(
             removing_replicas=one.removing,
         )
         for topic in plane.image.topics.values()
+        if call.caller.access.permits(TOPIC, topic.name)
         for one in topic.partitions
         if one.reassignment is not None
         and (request.topics is None or (topic.name, one.number) in wanted)

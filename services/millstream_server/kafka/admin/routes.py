@@ -10,23 +10,21 @@ from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
-from millstream_server.kafka.admin import acls, elections, producer_ids, quorum
+from millstream_server.kafka.admin import denials, elections, producer_ids, quorum
 from millstream_server.kafka.admin.changes import Changes
 from millstream_server.kafka.admin.configs import Configs, configured_resources
-from millstream_server.kafka.admin.discovery import ENCODED_METADATA, Discovery
+from millstream_server.kafka.admin.discovery import ENCODED_METADATA, Discovery, wanted_topic
 from millstream_server.kafka.admin.logs import Logs
 from millstream_server.kafka.admin.reassignments import alter_reassignments, list_reassignments
 from millstream_server.kafka.admin.topics import Topics
+from millstream_server.kafka.protocol.denials import nothing_to_deny, whole
 from millstream_server.kafka.protocol.messages import (
     alter_configs,
     alter_partition_reassignments,
-    create_acls,
     create_partitions,
     create_topics,
-    delete_acls,
     delete_records,
     delete_topics,
-    describe_acls,
     describe_cluster,
     describe_configs,
     describe_log_dirs,
@@ -46,6 +44,7 @@ from millstream_server.runtime.rpc.access import (
     always,
     topics,
 )
+from millstream_server.security.serving.guard import Guard
 
 
 def admin_routes(
@@ -54,9 +53,11 @@ def admin_routes(
     node_id: int,
     dead_nodes: DeadNodes,
     broker: BrokerApp | None,
+    *,
+    guard: Guard | None = None,
 ) -> list[Route]:
     """Every node serves these requests, because clients treat every node as a broker."""
-    images = FreshImages(plane)
+    images = FreshImages(plane) if guard is None else guard.images
     changes = Changes(plane, images, config)
     discovery = Discovery(plane, images, dead_nodes)
     topic_admin = Topics(changes, config.topic_configs)
@@ -64,13 +65,26 @@ def admin_routes(
     logs = Logs(plane, changes, config, broker)
     cluster, twin = always(CLUSTER), METADATA_SERVICE.rows
     return [
-        Route(ENCODED_METADATA, discovery.describe_topics, Operation.DESCRIBE, _described_topics),
-        Route(describe_cluster.API, discovery.describe_brokers, Operation.DESCRIBE, cluster),
+        Route(
+            ENCODED_METADATA,
+            discovery.describe_topics,
+            Operation.DESCRIBE,
+            _described_topics,
+            denials.METADATA,
+        ),
+        Route(
+            describe_cluster.API,
+            discovery.describe_brokers,
+            Operation.DESCRIBE,
+            always(),
+            nothing_to_deny,
+        ),
         Route(
             create_topics.API,
             topic_admin.create_topics,
             Operation.CREATE,
             _topics_by_name,
+            denials.CREATE_TOPICS,
             audit=twin["CreateTopic"],
         ),
         Route(
@@ -78,6 +92,7 @@ def admin_routes(
             topic_admin.delete_topics,
             Operation.DELETE,
             _deleted_topics,
+            denials.deleted_topics,
             audit=twin["DeleteTopic"],
         ),
         Route(
@@ -85,6 +100,7 @@ def admin_routes(
             topic_admin.create_partitions,
             Operation.ALTER,
             _topics_by_name,
+            denials.CREATE_PARTITIONS,
             audit=twin["CreatePartitions"],
         ),
         Route(
@@ -92,12 +108,14 @@ def admin_routes(
             configs.describe_configs,
             Operation.DESCRIBE_CONFIGS,
             configured_resources,
+            denials.DESCRIBE_CONFIGS,
         ),
         Route(
             incremental_alter_configs.API,
             configs.alter_keys,
             Operation.ALTER_CONFIGS,
             configured_resources,
+            denials.ALTER_KEYS,
             audit=twin["AlterConfigs"],
         ),
         Route(
@@ -105,6 +123,7 @@ def admin_routes(
             configs.replace_configs,
             Operation.ALTER_CONFIGS,
             configured_resources,
+            denials.ALTER_CONFIGS,
             audit=twin["AlterConfigs"],
         ),
         Route(
@@ -112,26 +131,36 @@ def admin_routes(
             logs.delete_records,
             Operation.DELETE,
             _topics_by_name,
+            denials.DELETE_RECORDS,
             audit=BROKER_SERVICE.rows["DeleteRecords"],
         ),
-        Route(describe_log_dirs.API, logs.describe_log_dirs, Operation.DESCRIBE, cluster),
-        Route(describe_acls.API, acls.describe, Operation.DESCRIBE, cluster),
-        Route(create_acls.API, acls.create, Operation.ALTER, cluster),
-        Route(delete_acls.API, acls.delete, Operation.ALTER, cluster),
         Route(
-            describe_quorum.API, partial(quorum.describe_quorum, plane), Operation.DESCRIBE, cluster
+            describe_log_dirs.API,
+            logs.describe_log_dirs,
+            Operation.DESCRIBE,
+            cluster,
+            whole(describe_log_dirs.DescribeLogDirsResponse),
+        ),
+        Route(
+            describe_quorum.API,
+            partial(quorum.describe_quorum, plane),
+            Operation.DESCRIBE,
+            cluster,
+            whole(describe_quorum.DescribeQuorumResponse),
         ),
         Route(
             init_producer_id.API,
             partial(producer_ids.init_producer_id, plane),
             Operation.IDEMPOTENT_WRITE,
             cluster,
+            denials.PRODUCER_ID,
         ),
         Route(
             elect_leaders.API,
             partial(elections.elect_leaders, changes),
             Operation.ALTER,
             cluster,
+            denials.elections,
             audit=twin["ElectLeaders"],
         ),
         Route(
@@ -139,6 +168,7 @@ def admin_routes(
             partial(alter_reassignments, changes),
             Operation.ALTER,
             cluster,
+            whole(alter_partition_reassignments.AlterPartitionReassignmentsResponse),
             audit=twin["AlterPartitionReassignments"],
         ),
         Route(
@@ -146,6 +176,7 @@ def admin_routes(
             partial(list_reassignments, plane, images),
             Operation.DESCRIBE,
             cluster,
+            whole(list_partition_reassignments.ListPartitionReassignmentsResponse),
         ),
     ]
 
@@ -156,7 +187,7 @@ def _topics_by_name(request: Any) -> list[Resource]:
 
 def _described_topics(request: metadata.MetadataRequest) -> list[Resource]:
     """A null list stands for all topics, and so does an empty list in version 0."""
-    return topics(one.name or one.topic_id for one in request.topics or ()) or [ANY_TOPIC]
+    return topics(map(wanted_topic, request.topics or ())) or [ANY_TOPIC]
 
 
 def _deleted_topics(request: delete_topics.DeleteTopicsRequest) -> list[Resource]:

@@ -24,9 +24,13 @@ from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC, Operation
+from millstream_server.runtime.rpc.account import PARTITIONS
 
 # This number of partitions or replicas means: use the default, or the explicit assignments.
 _NOT_GIVEN = -1
+# Older versions do not know THROTTLING_QUOTA_EXCEEDED, so they wait for the quota (KIP-599).
+_CREATE_TOPICS_WITH_QUOTA_ERROR, _CREATE_PARTITIONS_WITH_QUOTA_ERROR = 6, 3
 
 
 class Topics:
@@ -43,11 +47,17 @@ class Topics:
         change = await self._changes.begin(call, request.timeout_ms)
         results = []
         for asked, count in counted(request.topics, attrgetter("name")):
+            if call.version < _CREATE_TOPICS_WITH_QUOTA_ERROR:
+                await call.caller.account.wait((PARTITIONS,))
             result = create.CreatableTopicResult(name=asked.name)
             results.append(result)
             with errors_into(result):
                 check_once(count, "the topic")
                 self._describe(await _create(change, asked, request.validate_only), result)
+                if not call.caller.access.permits(TOPIC, asked.name, Operation.DESCRIBE_CONFIGS):
+                    result.topic_config_error_code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+                    result.num_partitions = result.replication_factor = _NOT_GIVEN
+                    result.configs = []
         return create.CreateTopicsResponse(topics=results)
 
     def _describe(self, topic: public.Topic, result: create.CreatableTopicResult) -> None:
@@ -90,6 +100,8 @@ class Topics:
         change = await self._changes.begin(call, request.timeout_ms)
         results = []
         for asked, count in counted(request.topics, attrgetter("name")):
+            if call.version < _CREATE_PARTITIONS_WITH_QUOTA_ERROR:
+                await call.caller.account.wait((PARTITIONS,))
             result = grow.CreatePartitionsTopicResult(name=asked.name)
             results.append(result)
             with errors_into(result):

@@ -2,6 +2,7 @@
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
 from millstream_server.coordinator.groups.handlers.kafka_descriptions import (
     ClassicGroupDescription,
@@ -14,6 +15,7 @@ from millstream_server.coordinator.groups.state.consumer_protocol import (
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
+from millstream_server.kafka.groups.visibility import visible_assignment, visible_subscription
 from millstream_server.kafka.protocol.messages import consumer_group_describe as consumer
 from millstream_server.kafka.protocol.messages import describe_groups as classic
 from millstream_server.kafka.protocol.messages.delete_groups import (
@@ -26,15 +28,15 @@ from millstream_server.kafka.protocol.messages.list_groups import (
     ListGroupsRequest,
     ListGroupsResponse,
 )
+from millstream_server.kafka.protocol.operations import authorized_operations
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import GROUP, TOPIC, UNRESTRICTED, Access, ResourceType
 
 _STATES = {state: state.value.capitalize() for state in GroupState}
 _CLASSIC_STATES = _STATES | {
     GroupState.ASSIGNING: "PreparingRebalance",
     GroupState.RECONCILING: "CompletingRebalance",
 }
-# The bits of Kafka's READ, DELETE and DESCRIBE operations, which every client may perform.
-_OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8
 _CONSUMER_MEMBER = 1
 
 
@@ -46,6 +48,9 @@ async def list_groups(
         summaries = await groups.summaries()
     except ServiceError as error:
         return ListGroupsResponse(error_code=code_for(error))
+    access = call.caller.access
+    if not access.permits(ResourceType.CLUSTER, ""):
+        summaries = [one for one in summaries if access.permits(GROUP, one.group_id)]
     states = {name.strip().lower() for name in request.states_filter}
     types = {name.strip().lower() for name in request.types_filter}
     return ListGroupsResponse(
@@ -80,20 +85,24 @@ async def describe(
                 lambda core, _: core.kafka_descriptions.classic_group(group_id),
                 allow_empty_id=True,
             )
-            found = _classic_group(group_id, group)
+            found = _classic_group(group_id, group, call.caller.access)
         except ServiceError as error:
             unknown = error.reason == Reason.UNKNOWN_GROUP
             found = classic.DescribedGroup(group_id=group_id, group_state="Dead" if unknown else "")
             if not unknown or call.version >= 6:
                 found.error_code, found.error_message = code_for(error), error.message
         if request.include_authorized_operations and not found.error_code:
-            found.authorized_operations = _OPERATIONS
+            found.authorized_operations = authorized_operations(call.caller.access, GROUP, group_id)
         return found
 
     return classic.DescribeGroupsResponse(groups=await each(answer, dict.fromkeys(request.groups)))
 
 
-def _classic_group(group_id: str, group: ClassicGroupDescription) -> classic.DescribedGroup:
+def _classic_group(
+    group_id: str, group: ClassicGroupDescription, access: Access
+) -> classic.DescribedGroup:
+    if group.protocol_type != CONSUMER:  # only the data of consumers is known to name topics
+        access = UNRESTRICTED
     return classic.DescribedGroup(
         group_id=group_id,
         group_state=_CLASSIC_STATES[group.state],
@@ -105,8 +114,8 @@ def _classic_group(group_id: str, group: ClassicGroupDescription) -> classic.Des
                 group_instance_id=member.metadata.instance_id or None,
                 client_id=member.metadata.client_id,
                 client_host=f"/{member.metadata.client_host}",
-                member_metadata=member.subscription,
-                member_assignment=member.assignment,
+                member_metadata=visible_subscription(access, member.subscription),
+                member_assignment=visible_assignment(access, member.assignment),
             )
             for member in group.members
         ],
@@ -127,16 +136,26 @@ async def describe_consumers(
             return consumer.DescribedGroup(
                 group_id=group_id, error_code=code_for(error), error_message=error.message
             )
-        found = _consumer_group(group_id, group)
+        # Topics that only match a regular expression are omitted: an error would reveal them.
+        named = {name for member in group.members for name in member.metadata.topics}
+        if not all(call.caller.access.permits(TOPIC, name) for name in named):
+            return consumer.DescribedGroup(
+                group_id=group_id,
+                error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+                error_message="the group uses topics that the caller may not describe",
+            )
+        found = _consumer_group(group_id, group, call.caller.access)
         if request.include_authorized_operations:
-            found.authorized_operations = _OPERATIONS
+            found.authorized_operations = authorized_operations(call.caller.access, GROUP, group_id)
         return found
 
     described = await each(answer, dict.fromkeys(request.group_ids))
     return consumer.ConsumerGroupDescribeResponse(groups=described)
 
 
-def _consumer_group(group_id: str, group: ConsumerGroupDescription) -> consumer.DescribedGroup:
+def _consumer_group(
+    group_id: str, group: ConsumerGroupDescription, access: Access
+) -> consumer.DescribedGroup:
     return consumer.DescribedGroup(
         group_id=group_id,
         group_state=_STATES[group.state],
@@ -153,8 +172,8 @@ def _consumer_group(group_id: str, group: ConsumerGroupDescription) -> consumer.
                 client_host=f"/{member.metadata.client_host}",
                 subscribed_topic_names=member.metadata.topics,
                 subscribed_topic_regex=member.metadata.topic_pattern or None,
-                assignment=_assignment(member.assigned),
-                target_assignment=_assignment(member.target),
+                assignment=_assignment(member.assigned, access),
+                target_assignment=_assignment(member.target, access),
                 member_type=_CONSUMER_MEMBER,
             )
             for member in group.members
@@ -162,13 +181,14 @@ def _consumer_group(group_id: str, group: ConsumerGroupDescription) -> consumer.
     )
 
 
-def _assignment(partitions: TopicAssignment) -> consumer.Assignment:
+def _assignment(partitions: TopicAssignment, access: Access) -> consumer.Assignment:
     return consumer.Assignment(
         topic_partitions=[
             consumer.TopicPartitions(
                 topic_id=topic.topic_id, topic_name=topic.name, partitions=numbers
             )
             for topic, numbers in partitions
+            if access.permits(TOPIC, topic.name)
         ]
     )
 

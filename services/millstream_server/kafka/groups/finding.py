@@ -72,6 +72,8 @@ class CoordinatorFinder:
         )
 
     async def _of_groups(self, group_ids: Sequence[str]) -> list[Coordinator]:
+        if not group_ids:  # a caller whose groups are all denied must not create the shards
+            return []
         try:
             image = await ensure_shards(self._plane, _WAIT_MS)
         except ServiceError as error:

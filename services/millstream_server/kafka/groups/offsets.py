@@ -20,6 +20,7 @@ from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC
 
 _Asked = Sequence[offset_fetch.OffsetFetchRequestTopic | offset_fetch.OffsetFetchRequestTopics]
 _NO_OFFSET = CommittedOffset(-1)
@@ -101,7 +102,7 @@ async def fetch(
 ) -> offset_fetch.OffsetFetchResponse:
     """Return committed offsets. The member id and epoch in the request are ignored."""
     if call.version < 8:
-        code, topics = await _fetched(groups, request.group_id, request.topics)
+        code, topics = await _fetched(groups, request.group_id, request.topics, call)
         return offset_fetch.OffsetFetchResponse(
             error_code=code,
             topics=[
@@ -116,7 +117,7 @@ async def fetch(
     async def answer(
         group: offset_fetch.OffsetFetchRequestGroup,
     ) -> offset_fetch.OffsetFetchResponseGroup:
-        code, topics = await _fetched(groups, group.group_id, group.topics)
+        code, topics = await _fetched(groups, group.group_id, group.topics, call)
         return offset_fetch.OffsetFetchResponseGroup(
             group_id=group.group_id,
             error_code=code,
@@ -134,7 +135,7 @@ async def fetch(
 
 
 async def _fetched(
-    groups: LocalGroups, group_id: str, asked: _Asked | None
+    groups: LocalGroups, group_id: str, asked: _Asked | None, call: Call
 ) -> tuple[int, dict[str, list[dict[str, Any]]]]:
     """Return the error code, and the fields of each partition by topic name.
 
@@ -155,6 +156,8 @@ async def _fetched(
         code = code_for(error)
     topics: dict[str, list[dict[str, Any]]] = {}
     for (name, number), committed in found.items():
+        if asked is None and not call.caller.access.permits(TOPIC, name):
+            continue
         epoch = committed.leader_epoch
         topics.setdefault(name, []).append(
             {

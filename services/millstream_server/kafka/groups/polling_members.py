@@ -1,6 +1,7 @@
 """Translates ConsumerGroupHeartbeat, with which members join, stay and leave under KIP-848."""
 
 import asyncio
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -13,6 +14,7 @@ from millstream_server.coordinator.groups.handlers.polling_membership import (
     PollReply,
 )
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partitions, by_topic
+from millstream_server.coordinator.groups.state.sessions import MaySee
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (
@@ -22,6 +24,7 @@ from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (
     TopicPartitions,
 )
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import TOPIC, Operation
 
 _POLL_S = 0.02
 
@@ -40,14 +43,15 @@ async def heartbeat(
         None if names is None else tuple(names),
         request.subscribed_topic_regex,
     )
+    may_see = partial(call.caller.access.permits, TOPIC, operation=Operation.DESCRIBE)
     try:
         poll.validate(client_chooses_id=call.version >= 1)
         if poll.member_epoch == JOIN_EPOCH:
-            reply = await _join(groups, poll, _client(request, call))
+            reply = await _join(groups, poll, _client(request, call), may_see)
         elif poll.member_epoch in (LEAVE_EPOCH, LEAVE_TEMPORARILY_EPOCH):
             reply = await _leave(groups, poll)
         else:
-            reply = await _renew(groups, poll)
+            reply = await _renew(groups, poll, may_see)
     except ServiceError as error:
         groups.rejections.report(error, request.group_id, call)
         return ConsumerGroupHeartbeatResponse(
@@ -61,12 +65,16 @@ async def heartbeat(
     )
 
 
-async def _join(groups: LocalGroups, poll: Poll, client: MemberMetadata) -> PollReply:
+async def _join(
+    groups: LocalGroups, poll: Poll, client: MemberMetadata, may_see: MaySee
+) -> PollReply:
     checked = groups.admission.check_polling_join(poll, client)
 
     async def attempt(member_id: str) -> PollReply:
         join = replace(checked, member_id=member_id)
-        return await groups.call(join.group_id, lambda core, now: core.polling.join(join, now))
+        return await groups.call(
+            join.group_id, lambda core, now: core.polling.join(join, now, may_see)
+        )
 
     reply = await attempt(poll.member_id)
     # Clients expect an epoch in the response. A large group assigns it after a short delay, so that
@@ -77,10 +85,12 @@ async def _join(groups: LocalGroups, poll: Poll, client: MemberMetadata) -> Poll
     return reply
 
 
-async def _renew(groups: LocalGroups, poll: Poll) -> PollReply:
+async def _renew(groups: LocalGroups, poll: Poll, may_see: MaySee) -> PollReply:
     checked = groups.admission.check_poll(poll)
     return await groups.call(
-        poll.group_id, lambda core, now: core.polling.heartbeat(checked, now), essential=True
+        poll.group_id,
+        lambda core, now: core.polling.heartbeat(checked, now, may_see),
+        essential=True,
     )
 
 

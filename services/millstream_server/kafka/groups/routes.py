@@ -7,9 +7,16 @@ from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.app import CoordinatorApp
-from millstream_server.kafka.groups import administration, classic_members, offsets, polling_members
+from millstream_server.kafka.groups import (
+    administration,
+    classic_members,
+    denials,
+    offsets,
+    polling_members,
+)
 from millstream_server.kafka.groups.finding import CoordinatorFinder
 from millstream_server.kafka.groups.local_groups import LocalGroups
+from millstream_server.kafka.protocol.denials import nothing_to_deny, whole
 from millstream_server.kafka.protocol.messages import (
     consumer_group_describe,
     consumer_group_heartbeat,
@@ -45,26 +52,68 @@ def group_routes(
     local = LocalGroups(plane, coordinator)
     finder = CoordinatorFinder(plane, dead_nodes)
     return [
-        Route(find_coordinator.API, finder.find, Operation.DESCRIBE, _found_groups),
-        Route(join_group.API, partial(classic_members.join, local), Operation.READ, one_group),
-        Route(sync_group.API, partial(classic_members.sync, local), Operation.READ, one_group),
-        Route(heartbeat.API, partial(classic_members.heartbeat, local), Operation.READ, one_group),
-        Route(leave_group.API, partial(classic_members.leave, local), Operation.READ, one_group),
+        Route(
+            find_coordinator.API,
+            finder.find,
+            Operation.DESCRIBE,
+            _found_groups,
+            denials.coordinators,
+        ),
+        Route(
+            join_group.API,
+            partial(classic_members.join, local),
+            Operation.READ,
+            one_group,
+            whole(join_group.JoinGroupResponse),
+        ),
+        Route(
+            sync_group.API,
+            partial(classic_members.sync, local),
+            Operation.READ,
+            one_group,
+            whole(sync_group.SyncGroupResponse),
+        ),
+        Route(
+            heartbeat.API,
+            partial(classic_members.heartbeat, local),
+            Operation.READ,
+            one_group,
+            whole(heartbeat.HeartbeatResponse),
+        ),
+        Route(
+            leave_group.API,
+            partial(classic_members.leave, local),
+            Operation.READ,
+            one_group,
+            whole(leave_group.LeaveGroupResponse),
+        ),
         Route(
             consumer_group_heartbeat.API,
             partial(polling_members.heartbeat, local),
             Operation.READ,
             _subscription,
+            whole(consumer_group_heartbeat.ConsumerGroupHeartbeatResponse),
         ),
-        Route(offset_commit.API, partial(offsets.commit, local), Operation.READ, _group_and_topics),
         Route(
-            offset_fetch.API, partial(offsets.fetch, local), Operation.DESCRIBE, _fetched_offsets
+            offset_commit.API,
+            partial(offsets.commit, local),
+            Operation.READ,
+            _group_and_topics,
+            denials.commits,
+        ),
+        Route(
+            offset_fetch.API,
+            partial(offsets.fetch, local),
+            Operation.DESCRIBE,
+            _fetched_offsets,
+            denials.fetched_offsets,
         ),
         Route(
             offset_delete.API,
             partial(offsets.delete, local),
             Operation.DELETE,
-            _group_and_topics,
+            partial(_group_and_topics, on_topics=Operation.READ),
+            denials.deleted_offsets,
             audit=GROUP_SERVICE.rows["DeleteOffsets"],
         ),
         Route(
@@ -72,24 +121,28 @@ def group_routes(
             partial(administration.list_groups, local),
             Operation.DESCRIBE,
             always(ANY_GROUP),
+            nothing_to_deny,
         ),
         Route(
             describe_groups.API,
             partial(administration.describe, local),
             Operation.DESCRIBE,
             lambda request: groups(request.groups),
+            denials.DESCRIBE,
         ),
         Route(
             consumer_group_describe.API,
             partial(administration.describe_consumers, local),
             Operation.DESCRIBE,
             lambda request: groups(request.group_ids),
+            denials.DESCRIBE_CONSUMERS,
         ),
         Route(
             delete_groups.API,
             partial(administration.delete, local),
             Operation.DELETE,
             lambda request: groups(request.groups_names),
+            denials.DELETE,
             audit=GROUP_SERVICE.rows["DeleteGroup"],
         ),
     ]
@@ -104,14 +157,15 @@ def _subscription(
     request: consumer_group_heartbeat.ConsumerGroupHeartbeatRequest,
 ) -> list[Resource]:
     by_pattern = [ANY_TOPIC] if request.subscribed_topic_regex else []
-    return [*one_group(request), *topics(request.subscribed_topic_names or ()), *by_pattern]
+    by_name = topics(request.subscribed_topic_names or (), Operation.DESCRIBE)
+    return [*one_group(request), *by_name, *by_pattern]
 
 
-def _group_and_topics(request: Any) -> list[Resource]:
+def _group_and_topics(request: Any, on_topics: Operation | None = None) -> list[Resource]:
     """A null list of topics stands for all topics."""
     if request.topics is None:
         return [*one_group(request), ANY_TOPIC]
-    return [*one_group(request), *topics(one.name for one in request.topics)]
+    return [*one_group(request), *topics((one.name for one in request.topics), on_topics)]
 
 
 def _fetched_offsets(request: offset_fetch.OffsetFetchRequest) -> list[Resource]:

@@ -20,6 +20,7 @@ from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.reading import Reading, Wanted
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import fetch
+from millstream_server.runtime.rpc.access import TOPIC
 
 _FIRST_WITH_TOPIC_IDS = 13
 # Clients request 50 MiB, and a response stays in memory until the client has read it.
@@ -104,25 +105,28 @@ class _Fetch(Struct, eq=False):
             replica = self._leaders.find(
                 topic_id, asked.partition, asked.current_leader_epoch, or_follower=has_rack
             )
-            if offset < replica.start_offset:  # the leader may still have it
+            if offset < replica.log.start_offset:  # the leader may still have it
                 replica.check_readable()
             replica.check_offset(offset)
         except ServiceError as error:
             self._set_error(topic_id, result, error)
             return False
-        if has_rack and (nearest := self._nearest(replica)) is not None:
+        if has_rack and (nearest := self._nearest(replica, offset)) is not None:
             result.preferred_read_replica = nearest
             self._set_offsets(replica, result)
             return False
         self._wanted[replica] = Wanted(replica, offset, asked.partition_max_bytes, result)
         return True
 
-    def _nearest(self, replica: Replica) -> int | None:
+    def _nearest(self, replica: Replica, offset: int) -> int | None:
         if not replica.state.leading:
             return None
         image = self._context.cluster.image
         known = image.partition(replica.state.topic_id, replica.state.number)
         node_id = nearest_replica(image, known, self._context.node_id, self._request.rack_id)
+        # A follower can delete records before its leader does. It would send the client back.
+        if node_id is None or replica.state.followers.has_deleted(node_id, offset):
+            return None
         node = image.node(node_id)
         return node_id if node is not None and node.kafka_port else None
 
@@ -187,7 +191,13 @@ class _Fetch(Struct, eq=False):
     # Responding
 
     def _read(self) -> None:
+        access = self._exchange.call.caller.access
+        if access.restricted:  # the permission may have been revoked while the request waited
+            for replica in tuple(self._wanted):
+                if (error := access.denial(TOPIC, replica.state.topic_id)) is not None:
+                    self._fail(replica, error)
         most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
+        most = min(most, self._exchange.call.caller.account.response_bytes_max)
         reading = Reading(self._reader, self._wanted.values(), min(self._request.max_bytes, most))
         if reading.at_once():
             self._respond(reading)
@@ -209,7 +219,7 @@ class _Fetch(Struct, eq=False):
         result.high_watermark = replica.state.high_watermark
         # By default, librdkafka reads only up to the last stable offset.
         result.last_stable_offset = self._reader.end_offset(replica)
-        result.log_start_offset = replica.start_offset
+        result.log_start_offset = replica.log.start_offset
 
     def _fail(self, replica: Replica, error: ServiceError) -> None:
         self._set_error(replica.state.topic_id, self._wanted.pop(replica).result, error)

@@ -94,6 +94,8 @@ def partition_code(error: ServiceError, *, by_id: bool = False) -> ErrorCode:
     # Java's consumer exits if a fetch returns LEADER_NOT_AVAILABLE.
     if error.reason == Reason.LEADER_NOT_AVAILABLE:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
+    if error.reason == Reason.PERMISSION_DENIED:
+        return ErrorCode.TOPIC_AUTHORIZATION_FAILED
     if error.reason == Reason.UNKNOWN_TOPIC and by_id:
         return ErrorCode.UNKNOWN_TOPIC_ID
     return error.reason.kafka_code

@@ -114,7 +114,7 @@ class OffsetLookups:
     ) -> tuple[int, int]:
         """Return the offset and the timestamp, or -1 for either. Raises ServiceError."""
         if time in (_EARLIEST, _EARLIEST_LOCAL):
-            return replica.start_offset, -1
+            return replica.log.start_offset, -1
         if time == _LATEST:
             return self._reader.latest_offset_on_arrival(replica, ends.get(replica, 0)), -1
         latest_offset = self._reader.latest_offset(replica)

@@ -13,6 +13,8 @@ from millstream_server.kafka.protocol.messages import fetch
 
 # The most that one request may read on the event loop. Tiny batches take a few milliseconds.
 _AT_ONCE_BYTES = 128 * 1024
+# Small batches are converted on the event loop until the response has this size.
+_CONVERTED_AT_ONCE_BYTES = 8 * 1024
 
 
 class Wanted(Struct):
@@ -43,9 +45,10 @@ class Reading:
             if reader.readable_bytes(replica, offset) > allowed:
                 return False
             size = max(1, min(one.bytes_max, self._bytes_max - self._bytes, allowed))
+            may_convert = self._bytes < _CONVERTED_AT_ONCE_BYTES
             try:
                 batches = reader.read_now(
-                    replica, offset, reader.read_kafka_unconverted, replica, offset, size
+                    replica, offset, reader.read_kafka_quickly, replica, offset, size, may_convert
                 )
             except ServiceError as error:
                 self.failed.append((one, error))

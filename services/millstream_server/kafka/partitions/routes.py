@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from millstream_server.broker.app import BrokerApp
-from millstream_server.kafka.partitions import without_broker
+from millstream_server.kafka.partitions import denials, without_broker
 from millstream_server.kafka.partitions.active_producers import describe_producers
 from millstream_server.kafka.partitions.fetching import Fetching
 from millstream_server.kafka.partitions.leaders import Leaders
@@ -35,18 +35,21 @@ def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
                 lambda: without_broker.reject_list_offsets,
                 Operation.DESCRIBE,
                 _topics_by_name,
+                denials.LIST_OFFSETS,
             ),
             DirectRoute(
                 offset_for_leader_epoch.API,
                 lambda: without_broker.reject_epoch_ends,
                 Operation.DESCRIBE,
                 _epoch_topics,
+                denials.EPOCHS,
             ),
             DirectRoute(
                 producers.API,
                 lambda: without_broker.reject_describe_producers,
                 Operation.READ,
                 _topics_by_name,
+                denials.PRODUCERS,
             ),
         )
     leaders = Leaders(broker.replicas)
@@ -54,24 +57,42 @@ def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
     return (
         _writing(lambda: Producing(broker.appender, leaders).begin),
         _reading(lambda: Fetching(leaders).begin),
-        by_tasks(Route(list_offsets.API, lookups.of_times, Operation.DESCRIBE, _topics_by_name)),
         by_tasks(
-            Route(offset_for_leader_epoch.API, lookups.of_epochs, Operation.DESCRIBE, _epoch_topics)
+            Route(
+                list_offsets.API,
+                lookups.of_times,
+                Operation.DESCRIBE,
+                _topics_by_name,
+                denials.LIST_OFFSETS,
+            )
         ),
         by_tasks(
             Route(
-                producers.API, partial(describe_producers, leaders), Operation.READ, _topics_by_name
+                offset_for_leader_epoch.API,
+                lookups.of_epochs,
+                Operation.DESCRIBE,
+                _epoch_topics,
+                denials.EPOCHS,
+            )
+        ),
+        by_tasks(
+            Route(
+                producers.API,
+                partial(describe_producers, leaders),
+                Operation.READ,
+                _topics_by_name,
+                denials.PRODUCERS,
             )
         ),
     )
 
 
 def _writing(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> DirectRoute:
-    return DirectRoute(produce.API, new_handler, Operation.WRITE, _produced_topics)
+    return DirectRoute(produce.API, new_handler, Operation.WRITE, _produced_topics, denials.PRODUCE)
 
 
 def _reading(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> DirectRoute:
-    return DirectRoute(fetch.API, new_handler, Operation.READ, _fetched_topics)
+    return DirectRoute(fetch.API, new_handler, Operation.READ, _fetched_topics, denials.FETCH)
 
 
 def _produced_topics(request: produce.ProduceRequest) -> list[Resource]:

@@ -17,26 +17,36 @@ from typing import Any, Protocol, cast
 
 import structlog
 
+from millstream.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream.transport.connection import shared_buffer
 from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.peers import address_of, identity_of
+from millstream.transport.strangers import CLOSED
 from millstream.transport.time_budget import TimeBudget
+from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.port.backlog import Backlog, ReconnectPauses
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
+from millstream_server.kafka.port.gate import Gate
 from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.meter import Meter
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
+from millstream_server.kafka.port.session import Session
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import (
     consumer_group_heartbeat,
     heartbeat,
     join_group,
     produce,
+    sasl_authenticate,
+    sasl_handshake,
     sync_group,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.callers import Caller, principal_of
+from millstream_server.runtime.network.tls_principals import PrincipalMapping
+from millstream_server.runtime.rpc.callers import Caller, Login
+from millstream_server.security.serving.guard import Guard
 
 _log = structlog.get_logger()
 # uvloop's TLS drops its buffer if a client closes while reading is paused, as a producer with
@@ -63,6 +73,7 @@ class Port(Protocol):
     request_memory: RequestMemory
     reconnect_pauses: ReconnectPauses
     routes: Routes
+    guard: Guard | None
     # The sum of the connections' ``held_bytes``, which they keep up to date.
     held_bytes: int
     # Logs and counts why a client's connection is closed; takes its address and the reason.
@@ -70,6 +81,9 @@ class Port(Protocol):
 
     def admit(self, connection: "Connection") -> None:
         """Keep a new connection, or drop it."""
+
+    def note_login(self, connection: "Connection") -> None:
+        """Stop counting a connection among those that must still log in."""
 
     def forget(self, connection: "Connection") -> None:
         """Remove a connection that has closed."""
@@ -79,13 +93,16 @@ class Port(Protocol):
 
 
 class Connection(asyncio.BufferedProtocol):
-    """Implements ``Carrier``."""
+    """Implements ``Carrier``, and the ``Client`` of a ``Session``."""
 
     def __init__(self, port: Port) -> None:
         self._port = port
         self._loop = asyncio.get_running_loop()
         self.share = port.budget.new_share()
         self._urgent = False
+        self._meter = Meter(port.guard.accounts, self.ask_for_turn) if port.guard else None
+        guard = port.guard
+        self._gate = Gate(guard.authorizer) if guard and guard.authorizer.is_on else None
         self._buffer = shared_buffer(self._loop)
         self._small_buffer = self._buffer[:SMALL_READ_BYTES]
         self._backlog = Backlog(self._loop.time())
@@ -115,20 +132,78 @@ class Connection(asyncio.BufferedProtocol):
         self._client_left = False
         self._closing = False
         self._closed = False
+        self._session: Session | None = None
+        # The session, while it must see each request first: before a login and during one.
+        self._screen: Session | None = None
+        #: True until a client that cannot be served without SASL has logged in.
+        self.must_log_in = False
+        self._login_timer: asyncio.TimerHandle | None = None
+        self._expiry: CertificateExpiry | None = None
+        # False while only the messages of a login are served. They belong to no user's quota, and
+        # raw SASL frames have no API key.
+        self._is_metered = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
         self._transport = cast("asyncio.Transport", transport)
         self._address = transport.get_extra_info("peername") or ("", 0)
-        identity = identity_of(transport.get_extra_info("peercert"))
-        self._caller = Caller(principal_of(identity), self._address[0])
+        guard = self._port.guard
+        mapping = PrincipalMapping() if guard is None else guard.config.principal_mapping
+        certificate = transport.get_extra_info("peercert")
+        principal, problem = mapping.apply(identity_of(certificate))
+        self._caller = Caller(principal, address_of(self._address), certificate_problem=problem)
         self._has_tls = self._reads_far_ahead = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if pause_s := self._port.reconnect_pauses.left_s(self._address[0], self._loop.time()):
             self._held_back = True
             self._loop.call_later(pause_s, self._pause_ended)
+        if guard is not None and guard.config.authentication_mode != "off":
+            self._open_session(guard)
         self._port.admit(self)
+        if certificate and self._session is not None and not self._closed:
+            self._expiry = CertificateExpiry(certificate, lambda: self.refuse(EXPIRED), self.abort)
+            self._expiry.start()
+
+    @property
+    def peer(self) -> str:
+        """The client's address."""
+        return self._caller.address
+
+    def _open_session(self, guard: Guard) -> None:
+        self._session = self._screen = session = Session(guard.authenticator, self._caller, self)
+        routes, limits = self._port.routes.by_key, self._port.limits
+        self._handlers[routes[sasl_handshake.API.key]] = session.handshake
+        self._handlers[routes[sasl_authenticate.API.key]] = session.authenticate
+        if guard.config.authentication_mode == "required" and not self._caller.principal:
+            self.must_log_in, self._reads_far_ahead, self._is_metered = True, False, False
+            self._frames.set_limits(limits.login_request_bytes_max, login=True)
+            reason = f"the client did not log in within {limits.login_ms_max} ms"
+            self._login_timer = self._loop.call_later(limits.login_ms_max / 1000, self.drop, reason)
+
+    def begin_login(self, *, raw: bool) -> None:
+        """See ``Client``."""
+        self._screen, self._is_metered = self._session, False
+        if raw:
+            self._frames.set_limits(self._port.limits.login_request_bytes_max, login=True, raw=True)
+
+    def complete_login(self, login: Login | None) -> None:
+        """See ``Client``."""
+        port = self._port
+        assert port.guard is not None
+        self._screen, self._is_metered = None, True
+        self._frames.set_limits(port.limits.request_bytes_max)
+        if self._login_timer is not None:
+            self._login_timer.cancel()
+            self._login_timer, self.must_log_in = None, False
+            self._reads_far_ahead = self._has_tls
+            port.note_login(self)
+        if login is not None and not self._closed:
+            self._caller = self._caller._replace(principal=login.user, login=login)
+            port.guard.watch(self._caller, self._lose_access)
+
+    def _lose_access(self, error: ServiceError) -> None:
+        self.drop(error.message)
 
     def _pause_ended(self) -> None:
         self._held_back = False
@@ -178,10 +253,21 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._closing = self._closed = True
         self._port.forget(self)
+        if self._meter is not None:
+            self._meter.close()
+            self._meter = None
+        if self._login_timer is not None:
+            self._login_timer.cancel()
+        if self._expiry is not None:
+            self._expiry.cancel()
+        if self._port.guard is not None:
+            self._port.guard.unwatch(self._lose_access)
         while self._exchanges:
             if (abandon := self._exchanges.popleft().on_abandoned) is not None:
                 abandon()
         self._current = None
+        if self.must_log_in:
+            self._transport = CLOSED
 
     # Requests
 
@@ -194,8 +280,15 @@ class Connection(asyncio.BufferedProtocol):
 
     def _take_turn(self) -> None:
         self._has_turn = True
-        frames = self._frames
+        frames, meter = self._frames, self._meter
         while frames.has_request and self._free():
+            if (
+                meter
+                and meter.accounts.active
+                and self._is_metered
+                and meter.mutes(frames.next_key(), self._caller)
+            ):
+                break
             self._begin(frames.take_request())
             if frames.has_request and self._port.budget.time_is_up():
                 break
@@ -212,7 +305,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._waiting = waiting = frames.has_request
         if waiting:
-            if not self._urgent and frames.next_key() in _URGENT_KEYS:
+            if not (self._urgent or self._screen) and frames.next_key() in _URGENT_KEYS:
                 self._urgent, self.share = True, self._port.budget.new_share(urgent=True)
             if self._free():
                 self.ask_for_turn()
@@ -242,6 +335,7 @@ class Connection(asyncio.BufferedProtocol):
         return (
             self._current is None
             and self._writing
+            and not (self._meter and self._meter.muted)
             and not (self._held_back or self._closing)
             and len(self._exchanges) < self._port.limits.unanswered_max
         )
@@ -257,7 +351,19 @@ class Connection(asyncio.BufferedProtocol):
         if self._current is not None and self._current.on_hurried is not None:
             self._current.on_hurried()
 
+    def _passes(self, session: Session, data: memoryview) -> bool:
+        """Return True if a frame is a request that the client may send at this point."""
+        if not session.is_raw:
+            return session.admits(int.from_bytes(data[:2]))
+        call = Call(0, "", self._caller)
+        self._current = exchange = Exchange(self, sasl_authenticate.API, 0, call, len(data))
+        self._exchanges.append(exchange)
+        session.authenticate(sasl_authenticate.SaslAuthenticateRequest(bytes(data)), exchange)
+        return False
+
     def _begin(self, data: memoryview) -> None:
+        if self._screen is not None and not self._passes(self._screen, data):
+            return
         try:
             route, version, correlation_id, client_id, request = self._port.routes.read(data)
         except MalformedRequestError as error:
@@ -269,12 +375,21 @@ class Connection(asyncio.BufferedProtocol):
             self._acknowledged = request.acks != 0
             self._reads_far_ahead = self._has_tls and not self._acknowledged
         call = Call(version, client_id, self._caller)
+        if self._meter and self._meter.accounts.active and self._is_metered:
+            try:
+                call.caller = self._meter.begin(route.api.key, call.caller, client_id, len(data))
+            except ServiceError as error:
+                self.refuse(error.message)
+                return
         self._current = exchange = Exchange(self, route.api, correlation_id, call, len(data))
         self._exchanges.append(exchange)
         handler = self._handlers.get(route)
         if handler is None:
             handler = self._handlers[route] = route.new_handler()
-        exchange.run(handler, request, exchange)
+        if self._gate is None:
+            exchange.run(handler, request, exchange)
+        else:
+            exchange.run(self._gate.begin, route, handler, request, exchange)
 
     def let_next_begin(self, exchange: Exchange) -> None:
         """See ``Carrier``."""
@@ -305,6 +420,14 @@ class Connection(asyncio.BufferedProtocol):
             self._count_held()
         if self._closing and not exchanges and not self._closed:
             self._hang_up()
+
+    def answer_and_continue(self, exchange: Exchange, response: object | None) -> None:
+        """See ``Carrier``."""
+        continues = self._waiting and not (self._has_turn or self._port.budget.time_is_up())
+        self._has_turn |= continues
+        exchange.answer(response)
+        if continues:
+            self._take_turn()
 
     # Limits
 
@@ -343,8 +466,10 @@ class Connection(asyncio.BufferedProtocol):
             self.drop(f"the client has not read its responses for {limits.stall_ms_max} ms")
         elif stalled and self._reading and not self._waiting and self._frames.held_bytes:
             self.drop(f"the rest of a request did not arrive within {limits.stall_ms_max} ms")
+        elif self._meter and self._meter.has_throttled():
+            self._backlog.sample(0, now_s)  # the client is not idle, and the node is not behind
         elif quiet_ms > limits.idle_ms_max and self._reading and not self._exchanges:
-            _log.info("idle connection closed", peer=address_of(self._address))
+            _log.info("idle connection closed", peer=self.peer)
             self.abort()
         elif self._acknowledged and not (self._closing or self._client_left):
             self._check_backlog(now_s)
@@ -400,7 +525,7 @@ class Connection(asyncio.BufferedProtocol):
     def refuse(self, reason: str) -> None:
         """See ``Carrier``."""
         if not self._closing:
-            self._port.on_refused(address_of(self._address), reason)
+            self._port.on_refused(self.peer, reason)
             self.shut_down()
 
     def drop(self, reason: str) -> None:

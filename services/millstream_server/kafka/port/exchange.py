@@ -2,13 +2,16 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, Protocol
 
 import structlog
 from msgspec import Struct
 
-from millstream.transport.client_tasks import give_way, start_client_task
+from millstream.transport.client_tasks import start_client_task
 from millstream.transport.time_budget import Share
+from millstream_server.kafka.port.meter import metered
+from millstream_server.kafka.protocol.denials import Denials
 from millstream_server.kafka.protocol.encoding.api import Api, Request
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, Route
@@ -34,6 +37,9 @@ class Carrier(Protocol):
     def answered(self) -> None:
         """Send the responses that are next in order."""
 
+    def answer_and_continue(self, exchange: "Exchange", response: object | None) -> None:
+        """Set a response. If the time budget allows it, begin the next requests in this call."""
+
     def refuse(self, reason: str) -> None:
         """Log the reason, stop reading, and close once the requests in progress have their
         responses."""
@@ -55,6 +61,8 @@ class Exchange(Struct, eq=False):
     on_abandoned: Callable[[], object] | None = None
     # Called if another request is waiting for this request to complete.
     on_hurried: Callable[[], object] | None = None
+    # ``Gate.begin``, once the gate has given the caller its access. None without authorization.
+    gate: Callable[..., None] | None = None
 
     def answer(self, response: object | None) -> None:
         """Set the response, once. With None, the request gets no response."""
@@ -62,8 +70,14 @@ class Exchange(Struct, eq=False):
         if response is None:
             self.response = []
         else:
-            version = self.call.version
-            self.response = self.api.write_response(version, self.correlation_id, response)
+            write, call = self.api.write_response, self.call
+            for amend in call.amendments:
+                amend(response)
+            if call.caller.account.limited:
+                encode = partial(write, call.version, self.correlation_id, response)
+                self.response = metered(self.api.key, call.caller, response, encode)
+            else:
+                self.response = write(call.version, self.correlation_id, response)
         self.connection.answered()
 
     def go_on_with(self, work: Coroutine[Any, Any, None]) -> None:
@@ -108,25 +122,31 @@ class DirectRoute:
         new_handler: Callable[[], Callable[[Request, Exchange], None]],
         operation: Operation,
         resources: Resources,
+        denials: Denials,
     ) -> None:
         self.api: Api[Any, Any] = api
         self.new_handler: Callable[[], Callable[[Any, Exchange], None]] = new_handler
         self.operation = operation
         self.resources = resources
+        self.denials = denials
 
 
 def by_tasks(route: Route) -> DirectRoute:
     """Adapt a route with an asynchronous handler, which then runs in a task."""
     return DirectRoute(
-        route.api, lambda: _TaskHandler(route).begin, route.operation, route.resources
+        route.api,
+        lambda: _TaskHandler(route).begin,
+        route.operation,
+        route.resources,
+        route.denials,
     )
 
 
 class _TaskHandler:
     """Serves one kind of request for one connection.
 
-    A new task cannot start before the client's next turn. While the node is behind, consecutive
-    requests therefore share a task, so that one turn serves many of them.
+    A new task cannot start before the client's next turn. Consecutive requests that have already
+    arrived therefore share a task, so that one turn serves many of them.
     """
 
     def __init__(self, route: Route) -> None:
@@ -144,6 +164,7 @@ class _TaskHandler:
             exchange.on_abandoned = self._idle_task.cancel
 
     async def _serve(self) -> None:
+        task = asyncio.current_task()
         while self._next is not None:
             (request, exchange), self._next = self._next, None
             response = None
@@ -151,8 +172,6 @@ class _TaskHandler:
                 response = await self._route.handler(request, exchange.call)
             except ConnectionAbortedError as reason:
                 exchange.connection.refuse(str(reason))
-            exchange.answer(response)
-            if exchange.connection.share.has_jobs:  # one of them may begin the next request
-                self._idle_task = asyncio.current_task()
-                await give_way()
-                self._idle_task = None
+            self._idle_task = task
+            exchange.connection.answer_and_continue(exchange, response)
+            self._idle_task = None

@@ -17,7 +17,9 @@ class Frames:
     """Buffers the received bytes, and never reserves memory for a size that was only announced."""
 
     __slots__ = (
+        "_bytes_min",
         "_chunks",
+        "_is_login",
         "_request_bytes_max",
         "has_request",
         "held_bytes",
@@ -26,7 +28,6 @@ class Frames:
     )
 
     def __init__(self, request_bytes_max: int) -> None:
-        self._request_bytes_max = request_bytes_max
         self._chunks: deque[memoryview] = deque()
         self.held_bytes = 0
         #: The size of the next request including its size field; 0 while that is unknown.
@@ -35,6 +36,16 @@ class Frames:
         self.has_request = False
         #: The error message if the next size field is invalid, and otherwise empty.
         self.problem = ""
+        self.set_limits(request_bytes_max)
+
+    def set_limits(self, bytes_max: int, *, login: bool = False, raw: bool = False) -> None:
+        """Set the valid sizes of all frames not yet taken. ``login`` means that the limit
+        applies only before a login, and ``raw`` that frames have no request header."""
+        self._request_bytes_max = bytes_max
+        self._bytes_min = 1 if raw else _REQUEST_BYTES_MIN
+        self._is_login = login
+        self.has_request = False
+        self._find_request()
 
     def feed(self, data: bytes) -> None:
         """Append received bytes."""
@@ -77,7 +88,7 @@ class Frames:
         while len(chunks) > 1 and len(chunks[0]) < _SIZE_BYTES + 2:  # the size and the API key
             chunks.appendleft(memoryview(bytes(chunks.popleft()) + chunks.popleft()))
         [size] = INT32.unpack_from(chunks[0])
-        if _REQUEST_BYTES_MIN <= size <= self._request_bytes_max:
+        if self._bytes_min <= size <= self._request_bytes_max:
             self.next_bytes = _SIZE_BYTES + size
             self.has_request = self.held_bytes >= self.next_bytes
         else:
@@ -90,5 +101,7 @@ class Frames:
         if first.startswith(_TLS):
             return "the client speaks TLS, and this port does not"
         if size > (limit := self._request_bytes_max):
+            if self._is_login:
+                return f"a request of {size} bytes exceeds the limit of {limit} before a login"
             return f"a request of {size} bytes exceeds kafka.request.max.bytes={limit}"
         return f"a request cannot have {size} bytes"

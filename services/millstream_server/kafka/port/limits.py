@@ -9,6 +9,9 @@ class Limits(Struct, frozen=True):
     request_bytes_max: int
     connections_max: int
     idle_ms_max: int
+    # These limits apply until a client that must use SASL has logged in. A JWT of 16 KiB fits.
+    login_request_bytes_max: int = 20 * 1024
+    login_ms_max: int = 10_000
     # How long a client may stall while it reads a response or sends a request.
     stall_ms_max: int = 60_000
     # How long a client may keep the node behind with a deep queue of requests: see ``Backlog``.

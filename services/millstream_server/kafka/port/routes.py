@@ -6,24 +6,47 @@ from typing import Any
 
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
+from millstream_server.kafka.protocol.denials import nothing_to_deny
 from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX, MalformedRequestError
-from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
+from millstream_server.kafka.protocol.messages import (
+    api_versions,
+    produce,
+    sasl_authenticate,
+    sasl_handshake,
+)
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
 from millstream_server.runtime.rpc.access import Operation, always
 
 # A larger request that may have very many elements is parsed on a thread. Parsing the largest
 # requests takes longer than Raft's election timeout.
 _READ_ON_LOOP_BYTES_MAX = 128 * 1024
+_NO_SASL = "authentication.mode is off: set security.protocol to PLAINTEXT or SSL"
 
 
 class Routes:
-    """The given routes, and those of the requests that open a connection."""
+    """The given routes, and those of the requests that open a connection. With authentication,
+    each connection replaces the SASL handlers with those of its ``Session``."""
 
     def __init__(self, routes: Iterable[DirectRoute]) -> None:
         opening = (
-            DirectRoute(api_versions.API, lambda: self._list_versions, Operation.NONE, always()),
-            DirectRoute(sasl_handshake.API, lambda: _refuse_sasl, Operation.NONE, always()),
+            DirectRoute(
+                api_versions.API,
+                lambda: self._list_versions,
+                Operation.NONE,
+                always(),
+                nothing_to_deny,
+            ),
+            DirectRoute(
+                sasl_handshake.API, lambda: _refuse_sasl, Operation.NONE, always(), nothing_to_deny
+            ),
+            DirectRoute(
+                sasl_authenticate.API,
+                lambda: _refuse_login,
+                Operation.NONE,
+                always(),
+                nothing_to_deny,
+            ),
         )
         self.by_key = {route.api.key: route for route in (*routes, *opening)}
         self._on_thread = {
@@ -81,15 +104,24 @@ def _read_on_thread(route: DirectRoute) -> DirectRoute:
             exchange.connection.refuse(str(error))
             exchange.answer(None)
         else:
-            route.new_handler()(request, exchange)
+            if exchange.gate is None:
+                route.new_handler()(request, exchange)
+            else:
+                exchange.gate(route, route.new_handler(), request, exchange)
 
     def begin(data: memoryview, exchange: Exchange) -> None:
         exchange.go_on_with(read(data, exchange))
 
-    return DirectRoute(route.api, lambda: begin, route.operation, route.resources)
+    return DirectRoute(route.api, lambda: begin, route.operation, always(), nothing_to_deny)
+
+
+def _refuse_login(_: sasl_authenticate.SaslAuthenticateRequest, exchange: Exchange) -> None:
+    code = ErrorCode.ILLEGAL_SASL_STATE
+    exchange.connection.refuse(_NO_SASL)
+    exchange.answer(sasl_authenticate.SaslAuthenticateResponse(code, _NO_SASL))
 
 
 def _refuse_sasl(_: sasl_handshake.SaslHandshakeRequest, exchange: Exchange) -> None:
     code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
-    exchange.connection.refuse("SASL is not supported: set security.protocol to PLAINTEXT or SSL")
+    exchange.connection.refuse(_NO_SASL)
     exchange.answer(sasl_handshake.SaslHandshakeResponse(error_code=code))

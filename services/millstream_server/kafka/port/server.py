@@ -8,6 +8,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from millstream.transport.listener import Listener, TlsContext
+from millstream.transport.lobby import Lobby
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.backlog import ReconnectPauses
 from millstream_server.kafka.port.connection import Connection
@@ -15,6 +16,7 @@ from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
+from millstream_server.security.serving.guard import Guard
 
 # How often all connections are checked within the shortest of their time limits.
 _CHECKS_PER_LIMIT = 15
@@ -37,19 +39,27 @@ class KafkaServer(Collector):
         self.budget = budget
         self.on_refused = on_refused
         self.routes = Routes(())
+        self.guard: Guard | None = None
         self.held_bytes = 0
         self._listener = Listener(address, tls, on_refused)
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
+        # The connections that must still log in, oldest first.
+        self._strangers: dict[Connection, None] = {}
+        self._lobby = Lobby(on_refused)
+        self._lobby.count_max = max(1, min(self._lobby.count_max, limits.connections_max // 2))
         self.request_memory = RequestMemory(limits.held_bytes_max)
         self.reconnect_pauses = ReconnectPauses(limits.reconnect_pause_ms / 1000)
         self._all_closed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
-    def start(self, routes: Iterable[DirectRoute]) -> None:
-        """Accept connections."""
+    def start(self, routes: Iterable[DirectRoute], guard: Guard | None = None) -> None:
+        """Accept connections. Without a guard, every client has full access."""
+        self.guard = guard
         self.routes = Routes(routes)
-        self._listener.start(lambda: Connection(self), self.forget)
+        requires_login = guard is not None and guard.config.authentication_mode == "required"
+        lobby = self._lobby if requires_login else None
+        self._listener.start(lambda: Connection(self), self.forget, lobby)
         self._check_progress()
 
     async def stop(self, grace_s: float) -> None:
@@ -67,15 +77,28 @@ class KafkaServer(Collector):
 
     def admit(self, connection: Connection) -> None:
         """See ``Port``."""
+        strangers = self._strangers
+        if strangers and len(self._connections) >= self.limits.connections_max:
+            next(iter(strangers)).drop("too many connections have not logged in")
         if len(self._connections) >= self.limits.connections_max:
             connection.drop(f"kafka.max.connections={self.limits.connections_max} is reached")
             return
         self._connections[connection] = None
+        if connection.must_log_in:
+            strangers[connection] = None
+            self._lobby.add(connection, connection.peer, connection.abort)
         self._all_closed.clear()
+
+    def note_login(self, connection: Connection) -> None:
+        """See ``Port``."""
+        self._strangers.pop(connection, None)
+        self._lobby.remove(connection)
 
     def forget(self, connection: Connection) -> None:
         """See ``Port``."""
         self._connections.pop(connection, None)
+        self._strangers.pop(connection, None)
+        self._lobby.remove(connection)
         self.held_bytes -= connection.held_bytes
         self.request_memory.note(connection, 0, growing=False)
         if not self._connections:

@@ -1,10 +1,11 @@
 """A row of the Kafka port's table of requests, and the context that its handler receives."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
 from msgspec import Struct
 
+from millstream_server.kafka.protocol.denials import Amendment, Denials
 from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
 from millstream_server.runtime.rpc.access import Operation, Resources
 from millstream_server.runtime.rpc.audit import Names
@@ -22,11 +23,13 @@ class Call(Struct):
     caller: Caller
     # The ``audit`` of the request's route.
     audit: Row | None = None
+    # These add the entries that the ACLs denied to the response.
+    amendments: Sequence[Amendment] = ()
 
     @property
     def host(self) -> str:
         """The client's address, without the port."""
-        return self.caller.address
+        return self.caller.host
 
     async def audited(self, twin: Any, work: Awaitable[_Result], names: Names) -> _Result:
         """Await the work for one part of the request, and write the same audit line as for the
@@ -47,6 +50,7 @@ class Route:
         handler: Callable[[Request, Call], Awaitable[Response]],
         operation: Operation,
         resources: Resources,
+        denials: Denials,
         audit: Row | None = None,
     ) -> None:
         """``audit`` is the gRPC method under whose name each part of the request is audited."""
@@ -54,4 +58,5 @@ class Route:
         self.handler: Callable[[Any, Call], Awaitable[Any]] = handler
         self.operation = operation
         self.resources = resources
+        self.denials = denials
         self.audit = audit

@@ -56,3 +56,5 @@ def configure_logging(log_format: str, level: str, *, node_id: int | None = None
         )
     )
     logging.basicConfig(level=LEVELS[level], handlers=[handler])
+    # At the debug level, hpack logs every header that it decodes, including credentials.
+    logging.getLogger("hpack").setLevel(max(LEVELS[level], logging.INFO))

@@ -1,7 +1,10 @@
 """Parses, formats and classifies ``host:port`` addresses. IPv6 hosts are in brackets."""
 
 import ipaddress
+from functools import lru_cache
 from urllib.parse import unquote
+
+from millstream_metadata.security.acls import normalized_host
 
 _PORT_MAX = 65535
 # The addresses at which a server that listens on all interfaces is reachable from its own machine.
@@ -46,6 +49,16 @@ def peer_host(peer: str) -> str:
     """The host of a gRPC peer such as ``ipv4:127.0.0.1:5000``, without the port, which changes with
     every connection."""
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]") or peer
+
+
+@lru_cache(maxsize=4096)
+def client_host(address: str) -> str:
+    """The IP address in a gRPC peer or in a plain host, in its standard spelling."""
+    host = peer_host(address) if address.startswith("ipv") else address
+    try:
+        return normalized_host(host)
+    except ValueError:
+        return host
 
 
 def is_loopback(host: str) -> bool:

@@ -1,7 +1,7 @@
 """Loads and checks the TLS certificate of a node, and creates TLS contexts from it.
 
-The whole port requires mutual TLS: every caller needs a certificate from the cluster's certificate
-authority (CA). A node's certificate also identifies the node; see ``node_name``.
+Callers need a certificate from the cluster's certificate authority (CA), unless ``tls.client.auth``
+is optional. Nodes always present theirs, because it identifies them; see ``node_name``.
 """
 
 import ssl
@@ -25,13 +25,14 @@ class TlsError(Exception):
 
 
 class TlsFiles(Struct, frozen=True):
-    """Paths of PEM files."""
+    """Paths of PEM files, and whether the ports admit clients without a certificate."""
 
     # The node's certificate, followed by intermediate certificates, if any.
     certificate: str
     key: str
     # The CA certificates that are trusted for nodes and clients.
     ca: str
+    client_certificate_optional: bool = False
 
 
 class NodeTls:
@@ -52,7 +53,7 @@ class NodeTls:
         )
         #: When the certificate expires, Unix time in seconds.
         self.expires_at_s = ssl.cert_time_to_seconds(presented["notAfter"])
-        #: The context for the node's port. It rejects callers without a trusted certificate.
+        #: The context for the node's port. It rejects certificates that are not trusted.
         self.server_context = server
         self._client_context = client
 
@@ -150,11 +151,12 @@ def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) 
 
 def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
-    context.verify_mode = ssl.CERT_REQUIRED
+    is_server = protocol == ssl.PROTOCOL_TLS_SERVER
+    # With CERT_OPTIONAL, a certificate that the client does present must still be valid.
+    is_optional = is_server and files.client_certificate_optional
+    context.verify_mode = ssl.CERT_OPTIONAL if is_optional else ssl.CERT_REQUIRED
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.set_alpn_protocols(
-        ["h2", "http/1.1"] if protocol == ssl.PROTOCOL_TLS_SERVER else ["h2"]
-    )
+    context.set_alpn_protocols(["h2", "http/1.1"] if is_server else ["h2"])
     try:
         # Without an empty password, OpenSSL would ask for one at the terminal.
         context.load_cert_chain(files.certificate, files.key, password=lambda: b"")

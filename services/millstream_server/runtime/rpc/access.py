@@ -4,26 +4,28 @@ The tables of calls of gRPC and of the Kafka port both use these terms. This mod
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from enum import Enum, StrEnum, auto
+from enum import IntEnum, StrEnum
 from typing import Any, NamedTuple
 
+from millstream_protocol.errors import ServiceError
 
-class Operation(Enum):
-    """Kafka's ACL operations."""
+
+class Operation(IntEnum):
+    """Kafka's ACL operations, with the numbers of ``millstream.v1.AclOperation``."""
 
     #: The call touches no resource, like a health check or ApiVersions.
-    NONE = auto()
-    READ = auto()
-    WRITE = auto()
-    CREATE = auto()
-    DELETE = auto()
-    ALTER = auto()
-    DESCRIBE = auto()
-    DESCRIBE_CONFIGS = auto()
-    ALTER_CONFIGS = auto()
-    IDEMPOTENT_WRITE = auto()
+    NONE = 0
+    READ = 3
+    WRITE = 4
+    CREATE = 5
+    DELETE = 6
+    ALTER = 7
+    DESCRIBE = 8
     #: A call between nodes. Only nodes of the cluster may make it.
-    CLUSTER_ACTION = auto()
+    CLUSTER_ACTION = 9
+    DESCRIBE_CONFIGS = 10
+    ALTER_CONFIGS = 11
+    IDEMPOTENT_WRITE = 12
 
 
 class ResourceType(StrEnum):
@@ -40,7 +42,48 @@ class Resource(NamedTuple):
     type: ResourceType
     #: A name, or the id of a topic. None if the request does not name the resource, so that the
     #: handler may select any resource of this type, as it does for a listing or a pattern.
+    #: The handler must then select only the resources that ``Access.permits``.
     name: str | bytes | None
+    #: Replaces the operation of the row for this resource.
+    operation: Operation | None = None
+
+
+class Access:
+    """The permissions of a caller for one row. This base class allows everything.
+
+    Where a method takes an ``operation``, the default is the operation of the row.
+    """
+
+    #: False if every check succeeds, so that a call's resources need not be computed.
+    restricted = False
+    #: False if every check succeeds, or is only logged in audit mode.
+    enforced = False
+
+    async def check(self, resources: Sequence[Resource]) -> None:
+        """Raise the first ``denial`` of these resources, after confirming it with the quorum."""
+
+    def denial(
+        self, kind: ResourceType, name: str | bytes | None, operation: Operation | None = None
+    ) -> ServiceError | None:
+        """Return the error for a resource that the caller has named, or None if it is allowed.
+
+        A denial is written to the audit log. The error is PERMISSION_DENIED, or a retriable error
+        if the node's image lacks the ACLs or the topic id.
+        """
+        return None
+
+    def permits(
+        self, kind: ResourceType, name: str | bytes, operation: Operation | None = None
+    ) -> bool:
+        """Return True if a listing or a pattern may select this resource."""
+        return True
+
+    def allow_resumption(self) -> None:
+        """Make a change of the permissions end this call with a retriable error, not a denial."""
+
+
+UNRESTRICTED = Access()
+TOPIC, GROUP = ResourceType.TOPIC, ResourceType.GROUP
 
 
 #: Returns the resources of a request. On a stream of requests, it applies to each message.
@@ -51,9 +94,9 @@ ANY_TOPIC = Resource(ResourceType.TOPIC, None)
 ANY_GROUP = Resource(ResourceType.GROUP, None)
 
 
-def topics(names: Iterable[str | bytes]) -> list[Resource]:
+def topics(names: Iterable[str | bytes], operation: Operation | None = None) -> list[Resource]:
     """Return the topics with these names or ids, without duplicates."""
-    return [Resource(ResourceType.TOPIC, name) for name in dict.fromkeys(names)]
+    return [Resource(ResourceType.TOPIC, name, operation) for name in dict.fromkeys(names)]
 
 
 def groups(group_ids: Iterable[str]) -> list[Resource]:

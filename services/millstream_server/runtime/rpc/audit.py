@@ -5,7 +5,7 @@ client called has logged them. The row of a call says whether it is audited: see
 """
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from types import TracebackType
 from typing import Any, Self
 
@@ -26,7 +26,7 @@ _ENTRIES_MAX = 100
 _TEXT_MAX = 300
 
 
-def _clipped(text: str) -> str:
+def clipped(text: str) -> str:
     """Shorten a text, because a client may send megabytes in place of a name."""
     return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}…"
 
@@ -35,7 +35,7 @@ def listed(entries: Iterable[str]) -> list[str]:
     """Return the first entries, followed by the number of omitted entries."""
     named = list(entries)
     more = [f"and {len(named) - _ENTRIES_MAX} more"] if len(named) > _ENTRIES_MAX else []
-    return [*map(_clipped, named[:_ENTRIES_MAX]), *more]
+    return [*map(clipped, named[:_ENTRIES_MAX]), *more]
 
 
 class Audit(Struct, frozen=True):
@@ -50,13 +50,13 @@ class Audit(Struct, frozen=True):
         """Return the fields for a request."""
 
         def topic_name(topic_id: bytes) -> str:
-            return _clipped(names(topic_id))
+            return clipped(names(topic_id))
 
         fields: dict[str, Any] = {"dry_run": bool(getattr(request, "validate_only", False))}
         if self.subject is not None:
             name = next(one.name or "" for one in resources(request) if one.type is self.subject)
             fields[self.subject.value] = (
-                topic_name(name) if isinstance(name, bytes) else _clipped(name)
+                topic_name(name) if isinstance(name, bytes) else clipped(name)
             )
         return fields | self.details(request, topic_name)
 
@@ -93,10 +93,14 @@ class AuditLine:
         elif isinstance(error, Exception):
             self.failed(ServiceError(Reason.INTERNAL, repr(error)))
 
+    def add(self, fields: Mapping[str, Any]) -> None:
+        """Add fields to the line."""
+        self._fields.update(fields)
+
     def failed(self, error: ServiceError) -> None:
         """Write the line of a call that failed as a whole."""
         if error.reason not in _RETRIED:
-            self._write("unknown" if error.indeterminate else "refused", _clipped(str(error)))
+            self._write("unknown" if error.indeterminate else "refused", clipped(str(error)))
 
     def _completed(self, results: Any) -> None:
         """``results`` are the results for each partition, if the response has any."""

@@ -1,19 +1,25 @@
 """Identifies the caller of a request.
 
-A node is identified by its certificate, never by the content of a message (CVE-2018-1288). Only a
-node may make a call on behalf of a client.
+A node is identified by its certificate or by the cluster's secret, never by the content of a
+message (CVE-2018-1288). Only a node may make a call on behalf of a client.
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import grpc
+from msgspec import Struct
 
 from millstream.transport.forwarding import CLIENT
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.network.node_name import named_node
+from millstream_server.runtime.network.node_secret import NODE_PROOF
+from millstream_server.runtime.network.tls_principals import PrincipalMapping, default_principal
+from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
+from millstream_server.runtime.rpc.account import UNLIMITED, Account
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -21,20 +27,32 @@ Context = grpc.aio.ServicerContext[Any, Any]
 PRINCIPAL = "millstream-principal-bin"
 #: The metadata key of a call that must not be forwarded to a group's coordinator.
 DIRECT = "millstream-direct"
-#: The principal of a caller without a certificate.
+#: The principal of a caller without credentials.
 ANONYMOUS = ""
-#: The node id of every caller of a plaintext gRPC port, where any caller could be any node.
+#: The node id of every caller of a plaintext port without authentication.
 ANY_NODE = 0
 # The user agent of the released Python SDK, which finds coordinators itself.
 _SDK_AGENT = "millstream-python"
 
 
+class Login(Struct, frozen=True):
+    """The result of verifying a client's credentials."""
+
+    user: str
+    #: ``certificate``, ``password``, ``token`` or ``jwt``.
+    method: str
+    #: The wall time at which the credential expires; 0 if it does not.
+    expires_at_ms: int = 0
+    #: Identifies the stored credential, so that its revocation can be noticed. Never a secret.
+    credential: Hashable = None
+
+
 class Caller(NamedTuple):
     """The client or node that made a call, on any protocol."""
 
-    #: The first name in the caller's certificate, or ``ANONYMOUS``.
+    #: The name of the user, without the prefix ``User:``, or ``ANONYMOUS``.
     principal: str
-    #: The caller's address: ``ipv4:HOST:PORT`` for gRPC and Connect, ``HOST`` for Kafka's protocol.
+    #: The caller's address: ``ipv4:HOST:PORT`` or ``ipv6:%5BHOST%5D:PORT``, as gRPC writes it.
     address: str
     #: The node at the other end of the connection; None if the call came directly from a client.
     node_id: int | None = None
@@ -44,6 +62,19 @@ class Caller(NamedTuple):
     forwarded: bool = False
     #: True if the caller finds a group's coordinator itself, and expects NOT_COORDINATOR elsewhere.
     direct: bool = False
+    #: None if the caller is anonymous, or was not authenticated by this node.
+    login: Login | None = None
+    access: Access = UNRESTRICTED
+    account: Account = UNLIMITED
+    #: Why the caller's certificate has no principal; empty if it has one, or if there is none.
+    certificate_problem: str = ""
+    #: Adds fields that only the handler knows to the audit line of the call, if it has one.
+    add_to_audit: Callable[[Mapping[str, Any]], None] = lambda fields: None
+
+    @property
+    def host(self) -> str:
+        """The caller's IP address, as it appears in ACLs."""
+        return client_host(self.address)
 
     @property
     def from_node(self) -> bool:
@@ -54,7 +85,8 @@ class Caller(NamedTuple):
         """Raise ServiceError PERMISSION_DENIED unless the node with this id sent the call."""
         if self.node_id not in (node_id, ANY_NODE):
             raise ServiceError(
-                Reason.PERMISSION_DENIED, f"the certificate does not belong to node {node_id}"
+                Reason.PERMISSION_DENIED,
+                f"the certificate or secret does not belong to node {node_id}",
             )
 
     def remaining_s(self) -> float | None:
@@ -64,25 +96,58 @@ class Caller(NamedTuple):
         return max(0.0, self.deadline_s - asyncio.get_running_loop().time())
 
 
+class NodeProofs(Protocol):
+    """Verifies the proofs of the cluster secret."""
+
+    def node_id(self, host: str, proof: str) -> int | None:
+        """Return the node that a proof belongs to, or None if the proof is wrong. Raises a
+        retriable ServiceError if the host has sent too many wrong proofs."""
+
+
 class Callers:
     """Identifies the callers of a gRPC port."""
 
-    def __init__(self, cluster_id: str | None = None) -> None:
+    def __init__(
+        self,
+        cluster_id: str | None = None,
+        proofs: NodeProofs | None = None,
+        mapping: PrincipalMapping | None = None,
+    ) -> None:
         """With a ``cluster_id``, a caller is a node only if it has the certificate of a node of
-        that cluster. Without one, the port is plaintext and every caller is treated as a node,
-        which is safe only on a trusted network."""
+        that cluster. With ``proofs``, it must send a proof of the cluster secret. Otherwise every
+        caller is treated as a node, which is safe only on a trusted network. ``mapping`` applies to
+        the certificates of clients."""
         self._cluster_id = cluster_id
+        self._proofs = proofs
+        self._mapping = mapping or PrincipalMapping()
 
     def node_id(self, context: Context) -> int | None:
         """Return the id of the node at the other end of the connection, or None for a client."""
+        try:
+            return self.verified_node_id(context)
+        except ServiceError:
+            return None
+
+    def verified_node_id(self, context: Context) -> int | None:
+        """Like ``node_id``, but raises ServiceError if the host has sent too many wrong proofs."""
+        if self._proofs is not None:
+            metadata: dict[str, Any] = dict(context.invocation_metadata() or ())
+            if NODE_PROOF not in metadata:
+                return None
+            return self._proofs.node_id(client_host(context.peer()), metadata[NODE_PROOF])
         if self._cluster_id is None:
             return ANY_NODE
         # Only the verified DNS names identify a node. The subject and other names do not.
         return _node_id(self._cluster_id, tuple(context.auth_context().get("peer_dns", ())))
 
+    def is_client_certificate(self, names: Mapping[str, Iterable[bytes]]) -> bool:
+        """Return True unless the names in a certificate identify a node of this cluster."""
+        dns_names = tuple(names.get("peer_dns", ()))
+        return self._cluster_id is None or _node_id(self._cluster_id, dns_names) is None
+
     def identify(self, context: Context) -> Caller:
-        """Return the caller of a call."""
-        node_id = self.node_id(context)
+        """Return the caller of a call. Raises ServiceError like ``NodeProofs``."""
+        node_id = self.verified_node_id(context)
         metadata: dict[str, Any] = dict(context.invocation_metadata() or ())
         remaining_s = context.time_remaining()
         deadline_s = (
@@ -91,19 +156,18 @@ class Callers:
         direct = DIRECT in metadata or _SDK_AGENT in metadata.get("user-agent", "")
         forwarded = node_id is not None and CLIENT in metadata
         address = (forwarded and metadata[CLIENT]) or context.peer()
-        if self._cluster_id is None:  # on a plaintext port, any client could send the metadata
+        problem = ""
+        if node_id == ANY_NODE:  # any client could have sent the metadata
             principal = ANONYMOUS
         elif forwarded:
             principal = metadata.get(PRINCIPAL, b"").decode(errors="replace")
+        elif node_id is not None:
+            principal = default_principal(context.auth_context())
         else:
-            principal = principal_of(context.auth_context())
-        return Caller(principal, address, node_id, deadline_s, forwarded, direct)
-
-
-def principal_of(identity: Mapping[str, Iterable[bytes]]) -> str:
-    """Return the principal of a verified certificate, given as gRPC's authentication context."""
-    names = identity.get("x509_subject_alternative_name") or identity.get("x509_common_name")
-    return next(iter(names)).decode(errors="replace") if names else ANONYMOUS
+            principal, problem = self._mapping.apply(context.auth_context())
+        return Caller(
+            principal, address, node_id, deadline_s, forwarded, direct, certificate_problem=problem
+        )
 
 
 @lru_cache(maxsize=256)

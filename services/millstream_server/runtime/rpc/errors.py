@@ -44,6 +44,10 @@ def status_of(error: ServiceError) -> status_pb2.Status:
     status.details.add().Pack(
         error_details_pb2.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=metadata)
     )
+    if error.retry_after_ms:  # OTLP exporters read the delay from this standard detail
+        retry = error_details_pb2.RetryInfo()
+        retry.retry_delay.FromMilliseconds(error.retry_after_ms)
+        status.details.add().Pack(retry)
     return status
 
 

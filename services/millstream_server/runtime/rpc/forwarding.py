@@ -10,7 +10,9 @@ from typing import Any, TypeVar
 import grpc
 
 from millstream.transport.forwarding import CLIENT
-from millstream_server.runtime.rpc.callers import DIRECT, PRINCIPAL, Caller
+from millstream_metadata.security.principals import NODE_NAME
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.callers import ANY_NODE, DIRECT, PRINCIPAL, Caller
 from millstream_server.runtime.rpc.errors import error_of
 
 _Response = TypeVar("_Response")
@@ -24,8 +26,10 @@ def call_options(caller: Caller | None, timeout_s: float | None) -> dict[str, An
     if (remaining_s := caller.remaining_s()) is not None:
         timeout_s = remaining_s if timeout_s is None else min(timeout_s, remaining_s)
     metadata: list[tuple[str, str | bytes]] = [(CLIENT, caller.address), (DIRECT, "1")]
-    if caller.principal:
-        metadata.append((PRINCIPAL, caller.principal.encode()))
+    # No ACLs apply to a node's own call, such as a coordinator's lookup of offsets.
+    is_own_call = caller.node_id not in (None, ANY_NODE) and not caller.forwarded
+    if principal := NODE_NAME if is_own_call else caller.principal:
+        metadata.append((PRINCIPAL, principal.encode()))
     return {"timeout": timeout_s, "metadata": tuple(metadata)}
 
 
@@ -34,9 +38,14 @@ async def forward(
     request: Any,
     caller: Caller | None,
     timeout_s: float,
+    *,
+    if_unimplemented: str = "",
 ) -> _Response:
-    """Call a unary method of another node on behalf of ``caller``. Raises ServiceError."""
+    """Call a unary method of another node on behalf of ``caller``. Raises ServiceError. If the node
+    lacks the method, the error is UNSUPPORTED with the message ``if_unimplemented``, if given."""
     try:
         return await method(request, **call_options(caller, timeout_s))
     except grpc.RpcError as error:
+        if if_unimplemented and error.code() is grpc.StatusCode.UNIMPLEMENTED:
+            raise ServiceError(Reason.UNSUPPORTED, if_unimplemented) from None
         raise error_of(error) from None

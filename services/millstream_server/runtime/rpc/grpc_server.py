@@ -23,6 +23,7 @@ from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
 from millstream_server.runtime.rpc.refused_peers import OnRefused, RefusedPeers
 from millstream_server.runtime.rpc.rows import is_public
+from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 
 # A message above ``MESSAGE_BYTES_MAX`` is rejected with a reason. The transport cannot give a
@@ -78,12 +79,14 @@ class GrpcServer:
         tls: TlsContext | None = None,
         web: Callable[[OnRefused, OnRefused], Web] | None = None,
         budget: TimeBudget | None = None,
+        requires_login: bool = False,
     ) -> None:
         """``callers`` identifies nodes; by default every caller is treated as a node.
         ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context of each
         new connection; without it the port is plaintext. ``web`` creates the front end for
         HTTP clients, given the functions that report rejected connections and exports. ``budget``
-        limits the time spent on clients. Raises RuntimeError if the address is in use."""
+        limits the time spent on clients. With ``requires_login``, a connection can hold little
+        memory until it has logged in. Raises RuntimeError if the address is in use."""
         self._reflection = reflection
         self.refused = refused = RefusedPeers(registry)
         self.server = make_server(
@@ -96,6 +99,8 @@ class GrpcServer:
             self.server, registry, callers=callers, topic_names=topic_names, refused=refused
         )
         self.server.add_generic_rpc_handlers((UnservedExports(refused.note_export),))
+        if requires_login:
+            self.server.require_login(partial(screen, self.table))
         self._health = HealthServicer()
         if tls is None:
             self.port = self.server.add_insecure_port(address)

@@ -70,6 +70,6 @@ class HealthServicer:
 
 HEALTH_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["Health"],
-    Row("Check", HealthServicer.check, Operation.NONE, always()),
-    Row("Watch", HealthServicer.watch, Operation.NONE, always()),
+    Row("Check", HealthServicer.check, Operation.NONE, always(), needs_login=False),
+    Row("Watch", HealthServicer.watch, Operation.NONE, always(), needs_login=False),
 )

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from millstream.transport.time_budget import Share
+from millstream_server.runtime.rpc.account import BYTES_OUT, UNLIMITED, Account
 from millstream_server.runtime.rpc.rows import Stream
 from millstream_server.runtime.system.soon import Soon
 
@@ -25,9 +26,12 @@ class Outlet:
         soon: Soon,
         next_message: Callable[[], Any | None],
         share: Share | None = None,
+        account: Account = UNLIMITED,
     ) -> None:
-        """If ``share`` is given, messages are built within that client's time budget."""
+        """If ``share`` is given, messages are built within that client's time budget. If
+        ``account`` is given, the messages must be bytes, and count against its quota."""
         self._stream = stream
+        self._account = account
         self._next_message = next_message
         self._share = share
         self.wake: Callable[[], None] = partial(
@@ -36,7 +40,8 @@ class Outlet:
         # Interrupts the body of ``open``. None while the outlet is not open.
         self._scope: asyncio.Timeout | None = None
         self._error: Exception | None = None
-        # True while the peer accepts no more, and while a job waits for the client's turn.
+        # True while the peer accepts no more or exceeds its quota, and while a job waits for
+        # the client's turn.
         self._blocked = False
         self._queued = False
         self._waiter: asyncio.Future[None] | None = None
@@ -57,6 +62,7 @@ class Outlet:
                 raise
             raise self._error from None
         finally:
+            self._account.forget(self._drained)
             # Reference cycles would keep each finished call in memory until a full collection.
             self._scope = self._error = None
             self.wake = self._next_message = _nothing
@@ -87,8 +93,14 @@ class Outlet:
         self._queued = False
         if self._blocked or self._scope is None:
             return
+        account = self._account
+        if account.limited and account.hold((BYTES_OUT,), self._drained):
+            self._blocked = True
+            return
         try:
             message = self._next_message()
+            if account.limited and message is not None:
+                account.charge(BYTES_OUT, len(message))
             if message is not None and not self._stream.write_now(message):
                 self._blocked = True
                 self._stream.when_drained(self._drained)

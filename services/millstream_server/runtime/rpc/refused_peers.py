@@ -1,12 +1,13 @@
 """Logs and counts rejected connections, OTLP exports and calls of internal methods."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
+from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.callers import Context
 
 _log = structlog.get_logger()
@@ -14,12 +15,32 @@ _REASONS = {
     grpc.StatusCode.PERMISSION_DENIED: "permission_denied",
     grpc.StatusCode.INVALID_ARGUMENT: "invalid_argument",
 }
-# An exporter repeats its mistake every few seconds, so each reason is logged once in this period.
-_EXPORT_LOG_PERIOD_S = 60.0
-_EXPORT_LINES_MAX = 20
+# A client repeats its mistake with every retry, so the lines in each period are limited.
+_LOG_PERIOD_S = 60.0
 
 #: Reports a rejection, given the peer's address and the reason.
 OnRefused = Callable[[str, str], None]
+
+
+class _Logged:
+    """The lines of one event that were logged in the current period."""
+
+    def __init__(self, now_s: Callable[[], float], *, distinct_max: int, copies_max: int) -> None:
+        self._now_s = now_s
+        self._distinct_max = distinct_max
+        self._copies_max = copies_max
+        self._period_end_s = now_s()
+        self._counts: dict[Hashable, int] = {}
+
+    def admits(self, key: Hashable) -> bool:
+        """Count a line, and return True if it may be logged. Identical lines have the same key."""
+        if (now_s := self._now_s()) >= self._period_end_s:
+            self._period_end_s = now_s + _LOG_PERIOD_S
+            self._counts.clear()
+        if key not in self._counts and len(self._counts) >= self._distinct_max:
+            return False
+        self._counts[key] = self._counts.get(key, 0) + 1
+        return self._counts[key] <= self._copies_max
 
 
 class RefusedPeers:
@@ -28,9 +49,9 @@ class RefusedPeers:
     def __init__(
         self, registry: CollectorRegistry, now_s: Callable[[], float] = time.monotonic
     ) -> None:
-        self._now_s = now_s
-        self._period_end_s = now_s()
-        self._logged_exports: set[str] = set()
+        self._connections = _Logged(now_s, distinct_max=100, copies_max=3)
+        self._exports = _Logged(now_s, distinct_max=20, copies_max=1)
+        self._calls = _Logged(now_s, distinct_max=100, copies_max=3)
         self._counter = Counter(
             "millstream_refused_peers",
             "Rejected connections, OTLP exports and calls of internal methods.",
@@ -41,17 +62,14 @@ class RefusedPeers:
     def note_connection(self, peer: str, reason: str) -> None:
         """Report a connection that was rejected, or closed because of its input."""
         self._counter.labels("connection").inc()
-        _log.warning("connection refused", peer=peer, reason=reason)
+        if self._connections.admits((client_host(peer), reason)):
+            _log.warning("connection refused", peer=peer, reason=reason)
 
     def note_export(self, peer: str, reason: str) -> None:
         """Report an OTLP export that was rejected permanently. Many exporters drop the data without
         reporting the error."""
         self._counter.labels("otlp").inc()
-        if (now_s := self._now_s()) >= self._period_end_s:
-            self._period_end_s = now_s + _EXPORT_LOG_PERIOD_S
-            self._logged_exports.clear()
-        if reason not in self._logged_exports and len(self._logged_exports) < _EXPORT_LINES_MAX:
-            self._logged_exports.add(reason)
+        if self._exports.admits(reason):
             _log.warning("OTLP export rejected", peer=peer, reason=reason)
 
     def note_call(
@@ -59,8 +77,10 @@ class RefusedPeers:
     ) -> None:
         """Report a completed call of an internal method if its status is a rejection."""
         reason = _REASONS.get(code) if from_node else "not_a_node"
-        if reason is not None:
-            self._counter.labels(reason).inc()
+        if reason is None:
+            return
+        self._counter.labels(reason).inc()
+        if self._calls.admits((client_host(context.peer()), method, context.details())):
             _log.warning(
                 "peer refused",
                 reason=reason,

@@ -70,6 +70,11 @@ class Row(Struct, frozen=True):
     parse: Callable[[bytes], Any] | None = None
     #: The ``api`` label under which the broker's request metrics count the call.
     api: str = ""
+    #: True if a denial fails only the entry for that topic, because the stream also serves other
+    #: topics. The handler then asks ``caller.access`` about each topic itself.
+    denies_entries: bool = False
+    #: False if the method is open to callers without credentials.
+    needs_login: bool = True
 
     def audit_line(self, request: Any | None, caller: Caller, names: Names) -> AuditLine:
         """Begin the audit line of a call. ``request`` is None if it could not be parsed."""

@@ -1,8 +1,7 @@
 """A node's table of calls, and the wrapper that serves every call of gRPC, gRPC-Web and Connect.
 
-The wrapper identifies the caller, checks that it may call the method, parses the request, runs the
-handler, writes the audit line, updates the metrics, and turns a ServiceError into a status. On a
-stream, its only work for each message is to count it.
+The wrapper authenticates the caller, parses the request, checks the caller's permissions, runs the
+handler, writes the audit line, updates the metrics, and turns a ServiceError into a status.
 """
 
 from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters at run time
@@ -21,9 +20,11 @@ from prometheus_client import CollectorRegistry
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.access import Operation
+from millstream_server.runtime.rpc.account import BYTES_OUT
 from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller, Callers, Context
-from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_of
+from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_and_trailers, code_of
+from millstream_server.runtime.rpc.gate import CheckedStream, Gate, Throttle
 from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.requests import parser_of
@@ -78,21 +79,39 @@ class CallTable:
         self.topic_names = topic_names
         self.refused = refused or RefusedPeers(registry)
         self.metrics = GrpcServerMetrics(registry)
+        #: Set it before the server starts. Without a gate, clients may call all public methods.
+        self.gate: Gate | None = None
+        #: Set it before the server starts. Without it, no quotas apply.
+        self.throttle: Throttle | None = None
         #: The full names of the services that were added.
         self.services: list[str] = []
         self._server = server
+        self._wrappers: dict[str, _Wrapper] = {}
 
     def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
         """Serve the rows of a service with this servicer."""
-        handlers = {
-            name: _Wrapper(self, service, row, servicer, counters).method_handler()
-            for name, row in service.rows.items()
-        }
+        handlers = {}
+        for name, row in service.rows.items():
+            wrapper = _Wrapper(self, service, row, servicer, counters)
+            self._wrappers[service.path(name)] = wrapper
+            handlers[name] = wrapper.method_handler()
         self._server.add_generic_rpc_handlers(
             (grpc.method_handlers_generic_handler(service.name, handlers),)
         )
         self._server.add_registered_method_handlers(service.name, handlers)
         self.services.append(service.name)
+
+    def is_open(self, path: str) -> bool:
+        """Return True if the method exists, and needs no login."""
+        return path in self._wrappers and self._wrappers[path].is_open
+
+    async def logs_in(self, path: str, context: Context) -> bool:
+        """Return True if a call comes from a node, or logs its client in. Only its metadata is
+        needed. Raises ServiceError, and counts the call as failed, if its login fails."""
+        caller = self.callers.identify(context)
+        if caller.from_node:
+            return True
+        return path in self._wrappers and await self._wrappers[path].logs_in(caller, context)
 
 
 class _Wrapper:
@@ -114,6 +133,7 @@ class _Wrapper:
         self._counters = counters if row.api else None
         self._parse = row.parse or parser_of(method)
         self._nodes_only = row.operation is Operation.CLUSTER_ACTION
+        self.is_open = not row.needs_login
         self._reads_stream: bool = method.client_streaming
         self._writes_stream: bool = method.server_streaming
         self._has_forwarded_field = "forwarded" in method.input_type.fields_by_name
@@ -134,6 +154,21 @@ class _Wrapper:
         kind, _ = _KINDS[self._reads_stream, self._writes_stream]
         return MethodMetrics(self._table.metrics, kind, self._service.name, self._row.method)
 
+    async def logs_in(self, caller: Caller, context: Context) -> bool:
+        """See ``CallTable``."""
+        gate, peer, begin_s = self._table.gate, context.peer(), time.perf_counter()
+        if gate is None or self._nodes_only:
+            return False
+        try:
+            return (await gate.admit(caller, self._row, context)).login is not None
+        except ServiceError as error:
+            if self._counters is not None:
+                self._counters.errors[self._row.api, error.reason] += 1
+            code, _ = code_and_trailers(error)
+            self._metrics.call_started(peer)
+            self._metrics.call_ended(peer, code, time.perf_counter() - begin_s)
+            raise
+
     def _read(self, data: bytes) -> Any:
         self._metrics.received += 1
         return self._parse(data)
@@ -147,19 +182,19 @@ class _Wrapper:
         with which the conversion of a Connect request failed."""
         metrics, peer, begin_s = self._metrics, context.peer(), time.perf_counter()
         metrics.call_started(peer)
-        completed, admitted, forwarded = False, True, False
+        completed, admitted, forwarded = False, False, False
         try:
             caller = self._table.callers.identify(context)
             forwarded = caller.forwarded
             if not self._reads_stream:
                 metrics.received += 1
             if self._nodes_only and not caller.from_node:
-                admitted = False
                 raise ServiceError(
                     Reason.PERMISSION_DENIED,
                     "only nodes of this cluster may call this method, and the caller has no "
-                    "node certificate",
+                    "node certificate and does not know the secret in cluster.secret.file",
                 )
+            admitted = True
             response = await self._run(data, context, caller)
             encoded = None if self._writes_stream else self._checked(response)
             completed = True
@@ -179,35 +214,65 @@ class _Wrapper:
             metrics.call_ended(peer, code, time.perf_counter() - begin_s)
 
     async def _run(self, data: Any, context: Context, caller: Caller) -> Any:
-        """Parse the request and run the handler. Returns the response, if the method has one."""
-        row = self._row
+        """Admit the caller and run the handler. Returns the response, if the method has one."""
+        row, gate = self._row, self._table.gate
         try:
-            if self._reads_stream:
-                return await row.handler(self._servicer, context, caller)
-            request = self._parsed(data, caller)
-            if self._has_forwarded_field and request.forwarded and not caller.forwarded:
-                caller = _forwarded_without_client(caller)
-            if self._writes_stream:
-                async with aclosing(row.handler(self._servicer, request, caller)) as responses:
-                    async for response in responses:
-                        try:
-                            await context.write(response)
-                        except asyncio.CancelledError as cancelled:
-                            # A handler that is being stopped turns this into its own error.
-                            await responses.athrow(cancelled)
-                            raise
-                return None
-            if row.audit is None or caller.forwarded:
-                return await self._respond(request, caller)
-            with row.audit_line(request, caller, self._table.topic_names) as line:
-                response = await self._respond(request, caller)
-                encoded = isinstance(response, bytes)
-                line.response = self._response_type.FromString(response) if encoded else response
-            return response
+            request = None
+            if gate is not None and not caller.from_node:
+                caller = await gate.admit(caller, row, context)
+            # A stream always gets an account, because a quota may be set while it is open.
+            throttle = None if self._nodes_only else self._table.throttle
+            if throttle and (self._reads_stream or self._writes_stream or throttle.active):
+                size = len(data) if isinstance(data, bytes) else 0
+                caller = await throttle.admit(caller, row, context, size)
+            if not self._reads_stream:
+                request = self._parsed(data, caller)
+                if self._has_forwarded_field and request.forwarded and not caller.forwarded:
+                    caller = _forwarded_without_client(caller)
+            if gate is not None and caller.forwarded and not self._nodes_only:
+                caller = await gate.admit(caller, row, context)
+            access = caller.access
+            if access.restricted and request is not None and not row.denies_entries:
+                await access.check(row.resources(request))
+            if not (self._reads_stream or self._writes_stream):
+                return await self._unary(request, caller)
+            if gate is None or not (access.restricted or caller.login):
+                return await self._streaming(request, context, caller)
+            async with gate.watching(caller, resumable=self._reads_stream or row.denies_entries):
+                return await self._streaming(request, context, caller)
         except ServiceError as error:
             if self._counters is not None:
                 self._counters.errors[row.api, error.reason] += 1
             raise
+
+    async def _streaming(self, request: Any, context: Any, caller: Caller) -> Any:
+        row = self._row
+        if self._reads_stream:
+            if caller.access.restricted and not row.denies_entries:
+                context = CheckedStream(context, row, caller)
+            return await row.handler(self._servicer, context, caller)
+        async with aclosing(row.handler(self._servicer, request, caller)) as responses:
+            async for response in responses:
+                try:
+                    # Waiting first, so that a new call does not get a response despite a debt.
+                    if caller.account.limited and row.operation is Operation.READ:
+                        await caller.account.wait((BYTES_OUT,))
+                        caller.account.charge(BYTES_OUT, response.ByteSize())
+                    await context.write(response)
+                except asyncio.CancelledError as cancelled:
+                    # A handler that is being stopped turns this into its own error.
+                    await responses.athrow(cancelled)
+                    raise
+        return None
+
+    async def _unary(self, request: Any, caller: Caller) -> Any:
+        if self._row.audit is None or caller.forwarded:
+            return await self._respond(request, caller)
+        with self._row.audit_line(request, caller, self._table.topic_names) as line:
+            response = await self._respond(request, caller._replace(add_to_audit=line.add))
+            encoded = isinstance(response, bytes)
+            line.response = self._response_type.FromString(response) if encoded else response
+        return response
 
     def _parsed(self, data: bytes | ServiceError, caller: Caller) -> Any:
         try:

@@ -22,7 +22,7 @@ TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
 _GARBAGE_THRESHOLDS = (100_000, 20, 50)
 # A collection blocks the event loop for about 2 µs per container. With the thresholds above, that
 # can be longer than Raft's election timeout.
-_SERVING_THRESHOLDS = (10_000, 5, 40)
+_SERVING_THRESHOLDS = (25_000, 1, 40)
 
 
 def collect_garbage_rarely() -> None:

@@ -1,6 +1,7 @@
 """Runs a call of gRPC-Web, Connect or OTLP/HTTP through the same table of calls as gRPC."""
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol
 
@@ -13,6 +14,10 @@ from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.web.statuses import Status
+
+# How long a response waits for a body that is discarded. Some clients report a network error if the
+# response arrives while they are still sending.
+_DISCARD_S = 5.0
 
 
 class Translation(Protocol):
@@ -53,6 +58,8 @@ class WebCall:
         """Read the request, waiting up to ``patience_s`` for its body, and serve it."""
         begin_s = self.loop.time()
         timeout_s = None
+        if (anonymous := self._request.anonymous) is not None:
+            find_handler = anonymous.finder(find_handler)
         try:
             timeout_s = self._translation.timeout_s()
             async with asyncio.timeout(timeout_s):
@@ -80,6 +87,11 @@ class WebCall:
             raise
 
     async def _read(self, exchange: Exchange, patience_s: float) -> bytes:
+        if (anonymous := self._request.anonymous) is not None and not anonymous.bytes_max:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_DISCARD_S):
+                    await exchange.body()
+            return b""
         async with asyncio.timeout(patience_s):
             data = await exchange.body()
         return await self._translation.request(data)

@@ -11,9 +11,11 @@ from millstream.transport import Limits
 from millstream.transport.exchange import Accepted, Answer, Exchange, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
 from millstream.transport.server_call import FindHandler
+from millstream.transport.strangers import Strangers
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.web import cors
@@ -73,10 +75,11 @@ class WebFront:
         share: Share,
         answer: Answer,
         on_lost: Callable[[Accepted], None],
+        strangers: Strangers | None,
     ) -> Accepted:
         """See ``Web``."""
         return Http1Connection(
-            limits, held, share, self._patience_s, answer, on_lost, self._on_refused
+            limits, held, share, self._patience_s, answer, on_lost, self._on_refused, strangers
         )
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
@@ -119,7 +122,8 @@ class WebFront:
     async def _call(
         self, find_handler: FindHandler, request: Request, exchange: Exchange, fields: Fields
     ) -> None:
-        protocol = WebProtocol.of(dict(request.fields))
+        bytes_max = MESSAGE_BYTES_MAX if request.anonymous is None else request.anonymous.bytes_max
+        protocol = WebProtocol.of(dict(request.fields), bytes_max)
         if protocol is None:
             raise _NoCall(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
         response = Response(exchange, protocol, fields)

@@ -3,8 +3,9 @@
 import asyncio
 import math
 import socket
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from http.client import responses
 from typing import cast
 
@@ -14,9 +15,11 @@ import h11
 from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Limits, shared_buffer
 from millstream.transport.exchange import Accepted, Answer, Request
-from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields
+from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
+from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.peers import address_of, identity_of
+from millstream.transport.strangers import CLOSED, STALLED, Stranger, Strangers
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
@@ -36,8 +39,14 @@ class Http1Connection(Accepted):
         answer: Answer,
         on_lost: Callable[[Accepted], None],
         on_refused: Callable[[str, str], None],
+        strangers: Strangers | None,
     ) -> None:
-        """The connection is closed after ``patience_s`` without a request."""
+        """The connection is closed after ``patience_s`` without a request. With ``strangers``, its
+        requests are screened until one has valid credentials."""
+        self._strangers = strangers
+        self._stranger: Stranger | None = None
+        # True while a request is screened. Nothing is read or parsed meanwhile.
+        self._screening = False
         self._limits = limits
         self._held = held
         self._share = share
@@ -73,11 +82,13 @@ class Http1Connection(Accepted):
         self._transport = cast("asyncio.Transport", transport)
         self._peer = address_of(transport.get_extra_info("peername"))
         self._begin_idling()
+        if self._strangers is not None:
+            self._stranger = self._strangers.add(self, self._transport)
         _set_options(transport.get_extra_info("socket"), self._limits)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
-        return self._buffer
+        return self._buffer if self._stranger is None else self._buffer[:SMALL_READ_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
@@ -101,12 +112,15 @@ class Http1Connection(Accepted):
         """See ``asyncio.BaseProtocol``."""
         self._idle.cancel()
         self._abandon()
+        if self._stranger is not None:
+            self._stranger.forget()
+            self._transport = CLOSED
         self._on_lost(self)
 
     # Requests
 
     def _parse(self) -> None:
-        while not self._deaf:
+        while not (self._deaf or self._screening):
             try:
                 event = self._http.next_event()
             except h11.RemoteProtocolError as error:
@@ -135,7 +149,7 @@ class Http1Connection(Accepted):
 
     def _parse_deferred(self) -> None:
         self._deferred = False
-        if not self._transport.is_closing():
+        if not (self._transport.is_closing() or self._screening):
             self._transport.resume_reading()
             self._parse()
 
@@ -147,12 +161,43 @@ class Http1Connection(Accepted):
             return
         self._idle.cancel()
         self._arrived.clear()
-        self._body = BodyReader(self._limits.request_bytes_max(head.target.decode("latin-1")))
         # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))
         request = Request(head.method, head.target, fields, self._peer, identity)
-        task = start_client_task(self._share, self._serve(request))
+        if self._stranger is None:
+            self._accept(request)
+        elif list_bytes(fields) > HEADER_LIST_BYTES_MAX:
+            self._refuse(431, f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes")
+        elif self._stranger.is_stalled():
+            self._on_refused(self._peer, STALLED)
+            self.close()
+        else:
+            self._screening = True
+            self._transport.pause_reading()
+            self._start(self._screen(self._stranger, request))
+
+    async def _screen(self, stranger: Stranger, request: Request) -> None:
+        try:
+            anonymous = await stranger.screen(request.method, request.path, request.fields)
+        except Exception:
+            self.close()
+            raise
+        if anonymous is None:
+            self._stranger = None
+        else:
+            path, fields = anonymous.path, anonymous.fields
+            request = replace(request, path=path, fields=fields, anonymous=anonymous)
+        self._screening = False
+        self._accept(request)
+        self._parse_deferred()
+
+    def _accept(self, request: Request) -> None:
+        self._body = BodyReader(request.bytes_max(self._limits))
+        self._start(self._serve(request))
+
+    def _start(self, work: Coroutine[None, None, None]) -> None:
+        task = start_client_task(self._share, work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -161,6 +206,8 @@ class Http1Connection(Accepted):
         await self._answer(request, self)
 
     def _hold(self, data: bytes) -> None:
+        if not self._body.bytes_max:  # the body is discarded
+            return
         try:
             if self._held.too_many:
                 raise MessageFault(
@@ -194,6 +241,8 @@ class Http1Connection(Accepted):
     async def body(self) -> bytes:
         """See ``Exchange``."""
         if self._http.they_are_waiting_for_100_continue:
+            if not self._body.bytes_max:
+                return b""
             self._send(h11.InformationalResponse(status_code=100, headers=[], reason="Continue"))
         await self._arrived.wait()
         if self._fault is not None:
@@ -268,6 +317,7 @@ class Http1Connection(Accepted):
 
     def close(self) -> None:
         """See ``Accepted``."""
+        self._deaf = True
         self._transport.abort()
 
     def _abandon(self) -> None:

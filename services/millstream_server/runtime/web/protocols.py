@@ -61,14 +61,18 @@ class WebProtocol(Struct, frozen=True):
     content_type: bytes
     framing: Framing
     fields: Mapping[bytes, bytes]
+    #: The size limit of the request after decompression.
+    bytes_max: int
 
     @classmethod
-    def of(cls, fields: Mapping[bytes, bytes]) -> "WebProtocol | None":
+    def of(
+        cls, fields: Mapping[bytes, bytes], bytes_max: int = MESSAGE_BYTES_MAX
+    ) -> "WebProtocol | None":
         """Select the protocol by the request's headers. Returns None if its content type is
         unknown."""
         content_type = fields.get(b"content-type", b"").partition(b";")[0].strip().lower()
         framing = _FRAMINGS.get(content_type)
-        return None if framing is None else cls(content_type, framing, fields)
+        return None if framing is None else cls(content_type, framing, fields, bytes_max)
 
     @property
     def is_json(self) -> bool:
@@ -106,7 +110,7 @@ class WebProtocol(Struct, frozen=True):
             body = _from_base64(body)
         if self.framing is not Framing.CONNECT_UNARY:
             compressed, body = _from_envelope(body, may_be_compressed=compressed)
-        return gunzip(body, MESSAGE_BYTES_MAX) if compressed and body else body
+        return gunzip(body, self.bytes_max) if compressed and body else body
 
     def envelope(self, message: bytes, flags: int = 0) -> bytes:
         """A message as a part of a response."""

@@ -1,6 +1,7 @@
 """Writes the response to one call of gRPC-Web or Connect."""
 
 import asyncio
+from http import HTTPStatus
 
 import grpc
 
@@ -17,6 +18,9 @@ def respond_whole(
 ) -> None:
     """Send a response whose length is known."""
     length = b"%d" % len(body)
+    if status == HTTPStatus.UNAUTHORIZED:
+        # RFC 9110 requires a challenge. With Basic, browsers would show a login dialog.
+        fields = [*fields, (b"www-authenticate", b"Bearer")]
     exchange.respond(
         status, [*fields, (b"content-type", content_type), (b"content-length", length)]
     )

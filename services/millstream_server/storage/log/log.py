@@ -157,21 +157,25 @@ class Log(LogFiles):
         latest epoch of this log, MalformedAppendError if they do not begin at the log end offset,
         LogBusyError, and the log's ``failure``.
         """
-        first = batches[0].header
-        if first.base_offset != self.end_offset:
-            self._check_stage(first.leader_epoch)
-            raise MalformedAppendError(
-                f"the batches do not begin at log end offset {self.end_offset}"
-            )
-        return self._stage(batches, first.leader_epoch, None)
+        return self._stage(batches, batches[0].header.leader_epoch, None)
 
     def _stage(
         self, batches: Sequence[IncomingBatch], leader_epoch: int, now_ms: int | None
     ) -> StagedAppend:
         """``now_ms`` is the append time on a leader, and None on a follower. Only the first 42
         bytes of a batch are rewritten. The other bytes stay as the producer sent them."""
-        if self.failure or self.epoch_pending or leader_epoch != self.epochs.latest:
-            self._check_stage(leader_epoch)
+        if self.failure:
+            self.check()
+        if self.epoch_pending:
+            raise LogBusyError("a new leader epoch is about to begin")
+        if leader_epoch != self.epochs.latest:
+            raise StaleEpochError(
+                f"leader epoch {leader_epoch} is not the latest leader epoch, {self.epochs.latest}"
+            )
+        if now_ms is None and batches[0].header.base_offset != self.end_offset:
+            raise MalformedAppendError(
+                f"the batches do not begin at log end offset {self.end_offset}"
+            )
         if not batches:
             raise ValueError("an append must have at least one batch")
         for incoming in batches:
@@ -216,16 +220,7 @@ class Log(LogFiles):
             end = batch.next_offset
         self.end_offset = end
         self.in_flight += 1
-        return StagedAppend(self.generation, base, end, time_ms, size, staged)
-
-    def _check_stage(self, leader_epoch: int) -> None:
-        self.check()
-        if self.epoch_pending:
-            raise LogBusyError("a new leader epoch is about to begin")
-        if leader_epoch != self.epochs.latest:
-            raise StaleEpochError(
-                f"leader epoch {leader_epoch} is not the latest leader epoch, {self.epochs.latest}"
-            )
+        return StagedAppend(self.key, self.generation, base, end, time_ms, size, staged)
 
     def trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted or compacted. ``DirectoryWriter``

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from millstream.record import BatchHeader
 from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerState
 
 
@@ -36,6 +37,7 @@ class StagedBatch(Struct, frozen=True, gc=False):
 class StagedAppend(Struct, frozen=True, gc=False):
     """Batches of one partition that are appended together or not at all."""
 
+    key: LogKey
     # The log's generation when the offsets were assigned. A truncation increments the generation,
     # which invalidates this append.
     generation: int

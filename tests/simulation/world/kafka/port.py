@@ -111,6 +111,11 @@ class SimCarrier:
         if self._closing and not self._unanswered:
             self._connection.down.send(self._connection.break_up, "the node closed the connection")
 
+    def answer_and_continue(self, exchange: Exchange, response: object | None) -> None:
+        """See ``Carrier``."""
+        exchange.answer(response)
+        self._begin_waiting()
+
     def refuse(self, reason: str) -> None:
         """See ``Carrier``."""
         self._closing = True

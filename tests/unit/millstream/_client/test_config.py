@@ -62,7 +62,7 @@ def test_text_becomes_the_keys_type(key: str, value: object, want: object) -> No
         ("lingerms", 1, "did you mean linger.ms"),
         ("bootstrap.server", "a:1", "did you mean bootstrap.servers"),
         ("quite.unlike", 1, "unknown setting"),
-        ("sasl.mechanism", "PLAIN", "there is no SASL"),
+        ("sasl.jaas.config", "x", "use username and password"),
         ("transactional.id", "t", "no transactions"),
         ("transaction.timeout.ms", 1, "no transactions"),
         ("api.version.request", True, "no version probing"),

@@ -6,6 +6,7 @@ import pytest
 
 from millstream import AsyncConsumer
 from millstream._client.offsets import TopicPartition
+from millstream._consumer.async_consumer import YIELD_INTERVAL_S
 from millstream._errors import (
     CorruptBatchError,
     InvalidConfigError,
@@ -87,6 +88,19 @@ async def test_a_cancelled_consume_loses_nothing() -> None:
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         assert [record.offset for record in await read(reader, 3)] == [0, 1, 2]
+
+
+async def test_a_consume_that_is_cancelled_before_it_begins_repeats_no_record() -> None:
+    async with cluster(1) as broker, consumer(broker) as reader:
+        fill(broker, 1, 3)
+        reader.assign([P0])
+        assert [record.offset for record in await reader.consume(2)] == [0, 1]
+        await asyncio.sleep(2 * YIELD_INTERVAL_S)  # the next call first yields to other tasks
+        task = asyncio.create_task(reader.consume(10))
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        assert [record.offset for record in await reader.consume(1)] == [2]
 
 
 async def test_assigned_partitions_begin_where_seek_says() -> None:

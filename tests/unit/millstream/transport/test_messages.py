@@ -9,7 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream.transport.messages import MessageFault, MessageReader, Packed, gunzip, prefix
+from millstream.transport.messages import (
+    FirstMessageReader,
+    MessageFault,
+    MessageReader,
+    Packed,
+    gunzip,
+    prefix,
+)
 
 S = grpc.StatusCode
 
@@ -84,3 +91,17 @@ def test_what_cannot_be_unpacked_is_refused(data: bytes) -> None:
 def test_an_unknown_flag_is_refused() -> None:
     with pytest.raises(MessageFault, match="flag 2"):
         MessageReader(10).feed(memoryview(b"\x02\0\0\0\x01a"))
+
+
+@given(first=st.binary(max_size=20), size=st.integers(1, 60), bytes_max=st.sampled_from([0, 20]))
+def test_only_the_first_message_is_read(first: bytes, size: int, bytes_max: int) -> None:
+    reader, data = FirstMessageReader(bytes_max, None), memoryview(framed(first) + b"\xff" * 30)
+    for at in range(0, len(data), size):
+        completes = at < len(framed(first)) <= at + size
+        assert reader.feed(data[at : at + size]) == [first[:bytes_max]] * completes
+        assert not reader.partial_bytes
+
+
+def test_an_oversized_first_message_is_rejected_by_its_prefix() -> None:
+    with pytest.raises(MessageFault, match="larger than max"):
+        FirstMessageReader(20, None).feed(memoryview(prefix(21)))

@@ -37,6 +37,28 @@ async def test_other_work_waits_for_one_budget_however_many_clients_are_busy(bud
     assert budget.overloaded_s > 0.05
 
 
+async def test_other_work_of_several_steps_waits_for_only_one_round(budget):
+    stop, waits_ms = budget.keep_busy(30), []
+    for _ in range(10):
+        before_s = budget.now_s
+        for _ in range(4):
+            await asyncio.sleep(0)
+        waits_ms.append(round(1000 * (budget.now_s - before_s)))
+        await until(lambda before_s=before_s: budget.now_s > before_s)
+    stop()
+    assert max(waits_ms) <= 11
+
+
+async def test_other_work_that_never_ends_leaves_time_for_clients(budget):
+    share, done = budget.new_share(), []
+    for _ in range(3):
+        share.queue(lambda: (budget.spend(10), done.append(budget.now_s)))
+    while len(done) < 3:
+        budget.spend(10)
+        await asyncio.sleep(0)
+    assert done[2] - done[1] <= 0.031
+
+
 async def test_clients_get_equal_time_whatever_their_jobs_cost(budget):
     used_ms = Counter()
     for name, ms in (("cheap", 0.5), ("costly", 4)):

@@ -284,7 +284,7 @@ async def test_records_are_deleted_through_any_broker(
     assert beyond.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
     assert unknown.error == errors_pb2.ERROR_REASON_UNKNOWN_TOPIC
     assert all_of_them.log_start_offset == 3
-    assert pair[1].replica("logs", 1).start_offset == 3
+    assert pair[1].replica("logs", 1).log.start_offset == 3
 
 
 async def test_the_log_directory_is_described(pair: tuple[BrokerNode, BrokerNode]) -> None:

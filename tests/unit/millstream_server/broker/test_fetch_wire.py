@@ -11,10 +11,10 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import (
     encode_entry,
     error_header,
-    join_entries,
     progress_header,
 )
 from millstream_server.broker.replicas.credit import Credit
+from millstream_server.broker.replicas.push_queue import join_entries
 from millstream_server.broker.replicas.runs import measure
 from millstream_server.broker.servicer import parse_produce_request
 

@@ -94,6 +94,7 @@ def test_what_is_refused(name):
 
 @pytest.mark.parametrize("codec", range(1, 5))
 def test_decompression_is_bounded_for_all_batches_together(codec):
+    """CVE-2023-34455: a small snappy batch exhausted the memory of a Kafka broker."""
     half = kafka_batch([Sent(bytes(MIB // 2))] * 17, codec)
     assert len(taken_in(half)) == 1
     assert refused(half * 2) == "REQUEST_TOO_LARGE"

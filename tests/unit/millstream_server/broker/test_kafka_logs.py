@@ -234,15 +234,26 @@ def test_one_call_converts_only_so_much():
     assert len(pieces) == next_offset == 2
 
 
+@pytest.mark.parametrize(
+    ("size", "codec", "quick"), [(10, 0, True), (10, 4, False), (9_000, 0, False)]
+)
+def test_only_small_uncompressed_or_cached_batches_convert_quickly_for_kafka(size, codec, quick):
+    mixed = Mixed()
+    mixed.append(columnar([Sent(bytes(size))] * 50 if codec else [Sent(bytes(size))], codec))
+    assert mixed.conversions.is_quick(mixed, mixed.run(), for_kafka=True) is quick
+    mixed.pieces()
+    assert mixed.conversions.is_quick(mixed, mixed.run(), for_kafka=True)
+
+
 def test_conversions_are_kept_within_a_bound_and_never_stale():
     mixed = Mixed(cache_bytes=10_000)
     for number in range(30):
         sent = Sent(b"%02d" % number * 100)
         mixed.log.truncate_to(0)
         mixed.append(columnar([sent]), kafka([sent], 3))
-        assert not mixed.conversions.is_quick(mixed, mixed.run())
+        assert not mixed.conversions.is_quick(mixed, mixed.run(), for_kafka=False)
         assert mixed.records() == [(0, sent), (1, sent)]
-        assert mixed.conversions.is_quick(mixed, mixed.run())
+        assert mixed.conversions.is_quick(mixed, mixed.run(), for_kafka=False)
         assert mixed.pieces()[0] is mixed.pieces()[0]
         assert mixed.conversions.size_bytes <= 10_000
 

@@ -48,3 +48,18 @@ def test_the_advice_for_a_large_record_concerns_the_exceeded_limit(limit, remedy
     error = millstream.RecordTooLargeError(f"a record of 10485760 bytes exceeds {limit}=1048576")
     assert remedy in sentence_of(error, "a:1")
     assert other_limit not in sentence_of(error, "a:1")
+
+
+@pytest.mark.parametrize(
+    ("error", "ending"),
+    [
+        (millstream.UnauthenticatedError("this cluster requires credentials"), "MILLSTREAM_TOKEN"),
+        (millstream.UnauthenticatedError("the token has expired"), "`millstream token create`"),
+        (millstream.UnauthenticatedError("the user name or the password is wrong"), "is wrong"),
+        (millstream.InvalidConfigError("token.file f is empty"), "is empty"),
+        (millstream.InvalidConfigError("ssl.ca.location f contains no certificate"), "certificate"),
+        (millstream.TimedOutError("late", details={"quota": "request_rate"}), "shows the quotas"),
+    ],
+)
+def test_the_advice_about_credentials_and_quotas_fits_the_cause(error, ending):
+    assert sentence_of(error, "a:1").endswith(ending)

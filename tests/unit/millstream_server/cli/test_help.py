@@ -102,7 +102,7 @@ def test_the_examples_in_the_help_are_valid_commands():
 
 @pytest.mark.parametrize(
     ("typed", "offered"),
-    [("to", ["topic"]), ("topic de", ["describe", "delete", "describe-config"])],
+    [("top", ["topic"]), ("topic de", ["describe", "delete", "describe-config"])],
 )
 def test_the_shell_completes_commands_but_not_aliases(typed, offered, capsys, monkeypatch):
     monkeypatch.setenv("_MILLSTREAM_COMPLETE", "complete_bash")

@@ -34,7 +34,7 @@ class EveryPeerIsANode(Callers):
         super().__init__("test")
         self.clients: set[Caller] = set()
 
-    def node_id(self, context: Any) -> int:
+    def verified_node_id(self, context: Any) -> int:
         return 1
 
     def identify(self, context: Any) -> Caller:

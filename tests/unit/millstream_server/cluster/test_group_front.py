@@ -210,7 +210,7 @@ class OlderCoordinator:
     def serves(self, group_id: str) -> bool:
         return True
 
-    async def answer(self, method: str, request: Any) -> pb.ResetOffsetsResponse:
+    async def answer(self, method: str, request: Any, access) -> pb.ResetOffsetsResponse:
         return pb.ResetOffsetsResponse()
 
     async def session(self, first: Any, caller: Caller, stream: Any) -> None:

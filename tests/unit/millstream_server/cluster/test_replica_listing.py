@@ -8,6 +8,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.public_messages import node_message, partition_message, topic_page
+from millstream_server.runtime.rpc.access import UNRESTRICTED
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 
@@ -65,18 +66,20 @@ def test_loads_count_what_each_broker_leads_holds_and_lags() -> None:
 def test_reassignments_are_listed_by_name_page_by_page() -> None:
     image = cluster()
     request = public.ListPartitionReassignmentsRequest(page_size=1)
-    first = replica_listing.reassignments(image, request)
+    first = replica_listing.reassignments(image, request, UNRESTRICTED)
     (one,) = first.reassignments
     assert (one.topic, one.partition) == ("a", 1)
     assert list(one.target_replica_ids) == [4, 1]
     assert list(one.in_sync_replica_ids) == [2, 1, 3]
     assert (first.total_count, first.throttle_bytes_per_s, first.version) == (2, 5, image.version)
     request.page_token = first.next_page_token
-    second = replica_listing.reassignments(image, request)
+    second = replica_listing.reassignments(image, request, UNRESTRICTED)
     assert [other.topic for other in second.reassignments] == ["b"]
     assert not second.next_page_token
     of_one = public.ListPartitionReassignmentsRequest(topic_ids=[images.topic_id(1)])
-    assert [x.topic for x in replica_listing.reassignments(image, of_one).reassignments] == ["b"]
+    assert [
+        x.topic for x in replica_listing.reassignments(image, of_one, UNRESTRICTED).reassignments
+    ] == ["b"]
 
 
 def test_a_node_shows_that_it_is_decommissioned() -> None:
@@ -95,7 +98,7 @@ def test_topics_are_listed_in_pages_of_a_bounded_size(page_size: int, bytes_max:
     found, token, pages = [], "", 0
     while pages == 0 or token:
         request = public.ListTopicsRequest(page_size=page_size, page_token=token)
-        page = topic_page(image, request, bytes_max)
+        page = topic_page(image, request, bytes_max=bytes_max)
         assert len(page.topics) == 1 or page.ByteSize() <= bytes_max + 100
         found += [topic.name for topic in page.topics]
         token, pages = page.next_page_token, pages + 1

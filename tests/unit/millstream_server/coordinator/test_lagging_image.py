@@ -14,6 +14,7 @@ from millstream_server.kafka.groups import offsets
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import UNRESTRICTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
@@ -126,7 +127,9 @@ async def test_commits_in_known_partitions_do_not_call_the_controller(node):
 
 async def test_concurrent_commits_in_missing_topics_share_read_barriers(node):
     requests = (commit_request(f"missing-{n}", 0) for n in range(100))
-    answers = await asyncio.gather(*(node.app.calls.answer("CommitOffsets", r) for r in requests))
+    answers = await asyncio.gather(
+        *(node.app.calls.answer("CommitOffsets", r, UNRESTRICTED) for r in requests)
+    )
     assert {Reason.of_number(one.results[0].error) for one in answers} == {"UNKNOWN_TOPIC"}
     assert node.view.barrier_count == 2
 

@@ -34,6 +34,7 @@ formats = pytest.mark.parametrize(
 def test_a_message_may_expand_to_the_limit_and_no_further(
     name: bytes, compress: Callable[[bytes], Any]
 ) -> None:
+    """CVE-2026-27571: NATS limited the compressed size of a message, but not its expanded size."""
     packed = bytes(compress(MESSAGE))
     assert ENCODINGS[name](packed, len(MESSAGE)) == MESSAGE
     with pytest.raises(MessageFault) as caught:

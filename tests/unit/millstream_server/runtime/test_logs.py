@@ -22,6 +22,14 @@ except ValueError:
     structlog.get_logger().exception("failed")
     logging.getLogger("asyncio").exception("a library failed")
 """
+DECODES_CREDENTIALS = """
+from hpack import Encoder
+from millstream.transport.header_fields import FieldDecoder
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
+block = Encoder().encode([("authorization", "Bearer secret")])
+configure_logging("json", "debug")
+FieldDecoder().decode(block)
+"""
 # The key "reason" always says why something happened.
 OTHER_NAMES_OF_REASON = {"error", "why", "cause"}
 
@@ -36,6 +44,11 @@ def test_every_line_is_json_with_the_node_id_also_those_of_libraries() -> None:
     assert "ValueError: no" in lines[1]["exception"]
     assert "ValueError: no" in lines[2]["exception"]
     assert all(line["timestamp"] and line["level"] for line in lines)
+
+
+def test_the_debug_level_does_not_log_the_headers_of_requests() -> None:
+    command = [sys.executable, "-c", DECODES_CREDENTIALS]
+    assert not subprocess.run(command, capture_output=True, check=True, timeout=60).stderr
 
 
 def test_log_calls_name_partitions_and_reasons_alike() -> None:

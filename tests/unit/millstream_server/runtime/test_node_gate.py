@@ -211,6 +211,13 @@ async def test_the_receiver_of_a_forwarded_call_sees_the_original_caller(
     assert (caller.forwarded, caller.node_id) == (True, 2)
 
 
+async def test_a_call_that_is_forwarded_for_a_node_has_the_principal_of_nodes(port: Port) -> None:
+    coordinator = Caller(node_name(CLUSTER, 3), "ipv4:10.0.0.9:5", node_id=3)
+    async with port.channel(node_name(CLUSTER, 2)) as channel:
+        await forward(channel.unary_unary(PUBLISH), b"", coordinator, 60)
+    assert [caller.principal for caller in port.callers] == ["millstream-node"]
+
+
 @pytest.mark.parametrize("name", ["client.example", node_name("another", 2)])
 async def test_a_client_cannot_pose_as_another_caller(port: Port, name: str) -> None:
     request = broker.PublishRequest(forwarded=True).SerializeToString()

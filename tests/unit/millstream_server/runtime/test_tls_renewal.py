@@ -24,14 +24,14 @@ EXPIRY = "millstream_certificate_expiry_timestamp_seconds"
 class Node:
     """A gRPC port whose TLS files the tests change."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, optional: bool = False) -> None:
         self.authority = Authority(folder / "issued")
         self.certificate, self.key = folder / "node.pem", folder / "node.key"
         self.ca = folder / "ca.pem"
         self.ca.write_bytes(self.authority.ca.read_bytes())
         self.write(*self.issue(30))
         self.registry = CollectorRegistry()
-        files = TlsFiles(str(self.certificate), str(self.key), str(self.ca))
+        files = TlsFiles(str(self.certificate), str(self.key), str(self.ca), optional)
         self.tls = RenewedTls(
             files, CLUSTER, NODE, host="127.0.0.1", registry=self.registry, period_s=0.01
         )
@@ -99,6 +99,22 @@ async def test_new_connections_get_the_renewed_certificate_and_old_ones_stay_ope
         await health(b"")
         async with node.tls.dial(NODE, address, OPTIONS) as after:
             await after.channel_ready()
+
+
+@pytest.mark.parametrize("optional", [False, True])
+async def test_renewal_keeps_whether_clients_need_a_certificate(
+    tmp_path: Path, optional: bool
+) -> None:
+    node = Node(tmp_path, optional=optional)
+    await node.server.start()
+    first = node.tls.server_context()
+    node.write(*node.issue(60))
+    await node.tls.reload()
+    renewed = node.tls.server_context()
+    await node.server.stop(0)
+    assert renewed is not first
+    expected = ssl.CERT_OPTIONAL if optional else ssl.CERT_REQUIRED
+    assert first.verify_mode == renewed.verify_mode == expected
 
 
 async def test_a_secret_that_is_replaced_through_a_link_is_reloaded(node: Node) -> None:

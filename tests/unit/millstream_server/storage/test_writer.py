@@ -1,9 +1,11 @@
 """Group commit: order, limits and callbacks."""
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import StorageError, WriterOverloadedError
+from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 
@@ -25,6 +27,15 @@ def test_all_waiting_appends_are_one_write_and_one_sync() -> None:
     writes = [path for name, path in appender.files.operations if name == "write"]
     assert len([path for path in writes if path.endswith(".log")]) == 2
     assert appender.acknowledged == [(n, n + 1) for n in range(52)]
+
+
+def test_an_append_that_another_log_has_staged_is_rejected() -> None:
+    appender = Appender()
+    appender.append(make_batch())
+    staged = appender.log.stage([make_batch()], 1, 0)
+    foreign = replace(staged, key=LogKey(bytes(16), 99))
+    with pytest.raises(ValueError, match="staged by another log"):
+        appender.writer.submit(appender.log, foreign, lambda *_: None)
 
 
 def page_cache_appender(**config) -> Appender:

@@ -22,6 +22,7 @@ _SCAN_S = 0.1
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a span."""
+    begin_s = time.process_time()
     try:
         with open(task.path, "rb") as file:
             file.seek(task.position)
@@ -36,6 +37,7 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         )
     except (OSError, CorruptBatchError) as error:
         return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
+    response.worker_us = round(1e6 * (time.process_time() - begin_s))
     return pb.ScanResult(response=response)
 
 

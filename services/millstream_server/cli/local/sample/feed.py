@@ -1,7 +1,7 @@
 """Sends the sample logs to a local cluster from a background thread."""
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from random import Random
@@ -26,11 +26,17 @@ class SampleFeed:
     """
 
     def __init__(
-        self, address: str, folder: Path, stderr: TextIO, on_ready: Callable[[bool], None]
+        self,
+        address: str,
+        folder: Path,
+        stderr: TextIO,
+        on_ready: Callable[[bool], None],
+        client_settings: Mapping[str, str] | None = None,
     ) -> None:
         """``on_ready`` is called with True when the history is stored, or with False if that
         failed."""
         self._settings = {
+            **(client_settings or {}),
             "bootstrap.servers": address,
             "default.api.timeout.ms": _CONNECT_TIMEOUT_MS,
         }

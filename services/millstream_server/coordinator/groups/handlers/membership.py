@@ -27,7 +27,12 @@ from millstream_server.coordinator.groups.state.records import (
     Record,
     TargetAssignmentRecord,
 )
-from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
+from millstream_server.coordinator.groups.state.sessions import (
+    MaySee,
+    MemberSession,
+    Sessions,
+    sees_all,
+)
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
 
@@ -47,6 +52,7 @@ class JoinRequest(Struct, frozen=True):
     member_epoch: int
     metadata: MemberMetadata
     owned: Partitions = NO_PARTITIONS
+    may_see: MaySee = sees_all
 
 
 class HeartbeatRequest(Struct, frozen=True):
@@ -123,7 +129,7 @@ class Membership:
         changes.emit(MemberMetadataRecord(request.group_id, member_id, request.metadata))
         changes.emit(CurrentAssignmentRecord(request.group_id, member_id, CurrentAssignment()))
         group = self._state.groups[request.group_id]
-        self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now)
+        self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now, request.may_see)
         self._rebalancer.request(
             group,
             AssignmentReason.MEMBER_JOINED,
@@ -168,7 +174,7 @@ class Membership:
                 member=(member_id, changed),
             )
         self._rebalancer.watch_release(group, member_id, now)
-        if session.may_advance and not group.current(member_id).assigned <= request.owned:
+        if session.may_advance and session.lacking(group.current(member_id)):
             # The member received these partitions but does not use them: send them again.
             self._rebalancer.push_assignment(
                 group, member_id, AssignmentReason.RECONNECTED, changes, now
@@ -333,7 +339,9 @@ class Membership:
             changes.emit(
                 CurrentAssignmentRecord(group.group_id, member_id, replace(current, away=False))
             )
-        self._open_session(group, member_id, stream, request.owned, request.member_epoch, now)
+        self._open_session(
+            group, member_id, stream, request.owned, request.member_epoch, now, request.may_see
+        )
         self._rebalancer.push_assignment(
             group, member_id, AssignmentReason.RECONNECTED, changes, now
         )
@@ -367,7 +375,7 @@ class Membership:
         changes.emit(MemberMetadataRecord(group.group_id, member_id, request.metadata))
         changes.emit(TargetAssignmentRecord(group.group_id, member_id, target))
         changes.emit(CurrentAssignmentRecord(group.group_id, member_id, current))
-        self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now)
+        self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now, request.may_see)
         self._rebalancer.push_assignment(
             group, member_id, AssignmentReason.RECONNECTED, changes, now
         )
@@ -391,6 +399,7 @@ class Membership:
         owned: Partitions,
         confirmed_epoch: int,
         now: Moment,
+        may_see: MaySee,
     ) -> None:
         timeout_ms = group.members[member_id].session_timeout_ms
         self._sessions.open(
@@ -402,6 +411,7 @@ class Membership:
                 confirmed_epoch,
                 group.current(member_id).member_epoch,
                 now.monotonic_ms + timeout_ms,
+                may_see=may_see,
             ),
         )
 

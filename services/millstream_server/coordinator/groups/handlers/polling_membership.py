@@ -23,7 +23,12 @@ from millstream_server.coordinator.groups.state.changes import Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
-from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
+from millstream_server.coordinator.groups.state.sessions import (
+    MaySee,
+    MemberSession,
+    Sessions,
+    sees_all,
+)
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
 
@@ -105,7 +110,9 @@ class PollingMembership:
         self._rebalancer = rebalancer
         self._config = config
 
-    def join(self, request: JoinRequest, now: Moment) -> Result[PollReply]:
+    def join(
+        self, request: JoinRequest, now: Moment, may_see: MaySee = sees_all
+    ) -> Result[PollReply]:
         """Add a member, or let an existing member rejoin without partitions. Raises ServiceError
         UNKNOWN_GROUP for a classic group, as Kafka does."""
         group = self._state.group(request.group_id)
@@ -120,9 +127,10 @@ class PollingMembership:
         self._membership.stream_broken(request.group_id, member_id, _REQUEST)
         records, pushes = [*result.records, *changes.records], [*result.pushes, *changes.pushes]
         result = replace(result, records=records, pushes=pushes)
-        return self._answer(result, group, member_id, NO_PARTITIONS, tell=True)
+        unusable = self._unusable(group, member_id, NO_PARTITIONS, may_see)
+        return self._answer(result, group, member_id, group.current(member_id).assigned - unusable)
 
-    def heartbeat(self, poll: Poll, now: Moment) -> Result[PollReply]:
+    def heartbeat(self, poll: Poll, now: Moment, may_see: MaySee = sees_all) -> Result[PollReply]:
         """Renew a session, and move the member towards its target."""
         member_id = poll.member_id
         with self._connected(poll.group_id, member_id, poll.instance_id) as (group, session):
@@ -132,7 +140,7 @@ class PollingMembership:
             owned = session.owned if poll.owned is None else poll.owned
             # An assignment does not change until the member has taken all its partitions. Unusable
             # partitions count as taken, because the member would never take them.
-            taken = owned | self._unusable(group, member_id, owned)
+            taken = owned | self._unusable(group, member_id, owned, may_see)
             # The member may be taking the offered partitions right now, so only an explicit report
             # releases them.
             if poll.owned is None:
@@ -146,9 +154,10 @@ class PollingMembership:
             if poll.owned is not None:
                 session.offered = NO_PARTITIONS
         current = group.current(member_id)
-        has_it = current.member_epoch == poll.member_epoch and current.assigned == owned
+        usable = current.assigned - self._unusable(group, member_id, owned, may_see)
+        has_it = current.member_epoch == poll.member_epoch and usable == owned
         tell = poll.owned is not None or current is not before or not has_it
-        return self._answer(result, group, member_id, owned, tell=tell)
+        return self._answer(result, group, member_id, usable if tell else None)
 
     def leave(
         self, group_id: str, member_id: str, instance_id: str, now: Moment, *, temporary: bool
@@ -197,20 +206,21 @@ class PollingMembership:
         if session is not None:
             session.rebalance_timed_out = False
 
-    def _unusable(self, group: Group, member_id: str, owned: Partitions) -> Partitions:
+    def _unusable(
+        self, group: Group, member_id: str, owned: Partitions, may_see: MaySee
+    ) -> Partitions:
         """Assigned partitions that the member has not taken and cannot take, because their topic
-        was deleted or is no longer subscribed to."""
+        was deleted, is no longer subscribed to, or is hidden from the member."""
         missing = group.current(member_id).assigned - owned
         if not missing:
             return NO_PARTITIONS
         subscribed = self._rebalancer.topics.subscribed(group.members[member_id])
-        return frozenset(one for one in missing if one[0] not in subscribed)
+        return frozenset(one for one in missing if one[0] not in subscribed or not may_see(one[0]))
 
     def _answer(
-        self, result: Result[Any], group: Group, member_id: str, owned: Partitions, *, tell: bool
+        self, result: Result[Any], group: Group, member_id: str, assigned: Partitions | None
     ) -> Result[PollReply]:
         current = group.current(member_id)
-        assigned = current.assigned - self._unusable(group, member_id, owned) if tell else None
         if assigned and (session := self._sessions.get(group.group_id, member_id)) is not None:
             session.offered |= assigned
         reply = PollReply(

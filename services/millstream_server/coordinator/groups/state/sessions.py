@@ -4,7 +4,7 @@ When a shard gets a new owner, every member gets a full session timeout (invaria
 partition), and reports the rest of its state again.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from msgspec import Struct
 
@@ -22,6 +22,15 @@ SESSION, RELEASE, REBALANCE, EXPIRY = "session", "release", "rebalance", "expiry
 CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
 # The grace period of provisional offsets, see ``added_partitions``.
 GRACE = "grace"
+
+#: Takes a topic id, and returns False for a topic that is hidden from the member. Its pattern may
+#: match such a topic, whose partitions are then withheld from it.
+MaySee = Callable[[bytes], bool]
+
+
+def sees_all(topic_id: bytes) -> bool:
+    """The ``MaySee`` of a member to which no ACLs apply."""
+    return True
 
 
 class MemberSession(Struct):
@@ -48,6 +57,7 @@ class MemberSession(Struct):
     # For a polling member: all partitions that were sent to it since it last reported its
     # partitions.
     offered: Partitions = NO_PARTITIONS
+    may_see: MaySee = sees_all
 
     @property
     def may_advance(self) -> bool:
@@ -64,9 +74,13 @@ class MemberSession(Struct):
         self.owned = owned
         self.confirmed_epoch = max(self.confirmed_epoch, epoch)
 
+    def lacking(self, current: CurrentAssignment) -> Partitions:
+        """Return the assigned partitions that the member can take, but has not reported."""
+        return frozenset(one for one in current.assigned - self.owned if self.may_see(one[0]))
+
     def sent(self, current: CurrentAssignment) -> None:
         """Record that ``current`` was sent to the member."""
-        self.unconfirmed = current.assigned - self.owned
+        self.unconfirmed = self.lacking(current)
         newer = current.member_epoch > self.sent_epoch
         self.sent_epoch = current.member_epoch
         self.confirming_epoch = current.member_epoch if newer and self.unconfirmed else None

@@ -137,4 +137,4 @@ async def test_a_follower_that_has_a_reader_stays_prompt_under_a_new_leader(
 async def test_an_unread_follower_deletes_records_promptly(pair: Pair) -> None:
     deletion = pb.RecordDeletion(topic="logs", before_offset=1)
     await pair.leader.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
-    await until(lambda: pair.follower.replica("logs").start_offset == 1)
+    await until(lambda: pair.follower.replica("logs").log.start_offset == 1)

@@ -126,4 +126,5 @@ def test_changes_and_refusals_are_audited_as_over_grpc(admin, monkeypatch):
         ("CreateTopic", "done"),
         ("DeleteTopic", "done"),
     ]
-    assert {(one["topic"], one["who"]) for one in lines} == {("audited", "127.0.0.1")}
+    assert {one["topic"] for one in lines} == {"audited"}
+    assert all(one["who"].startswith("ipv4:127.0.0.1:") for one in lines)

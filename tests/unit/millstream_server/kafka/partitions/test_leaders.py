@@ -1,6 +1,7 @@
 """Requests at the wrong node, and across a change of the leader."""
 
 import contextlib
+from unittest.mock import patch
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -9,6 +10,7 @@ from kio.schema.metadata.v13 import request as v13
 
 from millstream import OffsetSpec, TopicPartition
 from millstream.testing import Cluster
+from millstream_server.broker.replicas.followers import Followers
 from tests.fakes.kafka_batches import Sent, kafka_batch, read_by_kafka
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_partitions import ask, results
@@ -59,6 +61,19 @@ def test_a_client_with_a_rack_reads_from_the_replica_there(cluster, at, topic):
     request = topic.fetch(0, wait_s=60, rack_id=f"rack{follower}")
     assert ask(at[leader], request).preferred_read_replica == follower
     assert read_by_kafka([ask(at[follower], request).records]) == [(0, Sent())]
+
+
+def test_a_client_with_a_rack_reads_from_the_leader_what_the_follower_has_deleted(
+    cluster, at, topic
+):
+    leader = cluster.leader(topic.name)
+    follower = max(at.keys() - {leader})
+    ask(at[leader], topic.produce(ONE))
+    with patch.object(Followers, "has_deleted", lambda _, node_id, offset: offset < 1):
+        result = ask(at[leader], topic.fetch(0, rack_id=f"rack{follower}"))
+        assert read_by_kafka([result.records]) == [(0, Sent())]
+        result = ask(at[leader], topic.fetch(1, rack_id=f"rack{follower}"))
+        assert result.preferred_read_replica == follower
 
 
 def test_the_next_leader_knows_repeats_and_where_the_last_epoch_ended(cluster, admin, at, topic):

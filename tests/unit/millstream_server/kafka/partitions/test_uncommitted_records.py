@@ -59,6 +59,7 @@ class Leader:
             short_of_memory=False,
             let_next_begin=lambda _: None,
             answered=answered,
+            answer_and_continue=Exchange.answer,
             abort=future.cancel,
         )
         exchange = Exchange(
@@ -116,12 +117,12 @@ def offsets(result):
     return [offset for offset, _ in read_by_kafka([result.records or b""])]
 
 
-@pytest.mark.parametrize("path", ["event loop", "large", "cold", "converted"])
+@pytest.mark.parametrize("path", ["event loop", "large", "cold", "converted", "large converted"])
 async def test_a_fetch_returns_only_records_below_the_high_watermark(leader, path, monkeypatch):
     if path == "cold":
         monkeypatch.setattr(Log, "reads_from_memory", lambda *_: False)
-    value = bytes(100_000 if path == "large" else 10)
-    await leader.append(1, 2, 3, 4, value=value, through="grpc" if path == "converted" else "kafka")
+    value = bytes(100_000 if "large" in path else 10)
+    await leader.append(1, 2, 3, 4, value=value, through="grpc" if "converted" in path else "kafka")
     await leader.commit(2)
     for version, isolation_level in ((4, 0), (11, 1), (17, 0)):
         for offset, expected in enumerate(([0, 1], [1], [], [], [])):

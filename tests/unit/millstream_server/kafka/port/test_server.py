@@ -26,6 +26,7 @@ from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.port.server import KafkaServer
+from millstream_server.kafka.protocol.denials import nothing_to_deny
 from millstream_server.kafka.protocol.messages import (
     describe_configs,
     list_groups,
@@ -69,11 +70,16 @@ class Port:
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
         routes = [
-            DirectRoute(one.API, lambda: self._hold, Operation.NONE, always())
+            DirectRoute(one.API, lambda: self._hold, Operation.NONE, always(), nothing_to_deny)
             for one in (sync_group, produce, describe_configs)
         ]
         self.server.start(
-            [*routes, by_tasks(Route(list_groups.API, self._fail, Operation.NONE, always()))]
+            [
+                *routes,
+                by_tasks(
+                    Route(list_groups.API, self._fail, Operation.NONE, always(), nothing_to_deny)
+                ),
+            ]
         )
 
     def _hold(self, _, exchange):
@@ -143,7 +149,15 @@ def test_requests_come_out_whole_however_their_bytes_arrive(seed):
 async def test_versions_are_those_of_the_routes_and_produce_is_offered_from_zero(open_port):
     _, found = await response(await open_port().send(framed(encoded_request(_VERSIONS))), 18, 3)
     offered = {one.api_key: (one.min_version, one.max_version) for one in found.api_keys}
-    assert offered == {0: (0, 13), 14: (0, 5), 16: (0, 5), 17: (0, 1), 18: (0, 4), 32: (1, 4)}
+    assert offered == {
+        0: (0, 13),
+        14: (0, 5),
+        16: (0, 5),
+        17: (0, 1),
+        18: (0, 4),
+        32: (1, 4),
+        36: (0, 2),
+    }
 
 
 async def test_a_newer_client_is_told_the_versions_in_the_oldest_form_and_can_go_on(open_port):
@@ -158,7 +172,7 @@ async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
     reader = await port.send(framed(encoded_request(SaslHandshakeRequest(mechanism="PLAIN"))))
     assert (await response(reader, 17, 1))[1].error_code == ErrorCode.unsupported_sasl_mechanism
     assert await closed(reader)
-    assert port.reasons == ["SASL is not supported: set security.protocol to PLAINTEXT or SSL"]
+    assert port.reasons == ["authentication.mode is off: set security.protocol to PLAINTEXT or SSL"]
 
 
 @pytest.mark.parametrize(
@@ -439,7 +453,11 @@ async def test_pipelined_requests_share_a_task_while_the_server_is_behind(open_p
 
     port = open_port(budget=budget)
     port.server.routes = Routes(
-        [by_tasks(Route(list_groups.API, list_no_groups, Operation.NONE, always()))]
+        [
+            by_tasks(
+                Route(list_groups.API, list_no_groups, Operation.NONE, always(), nothing_to_deny)
+            )
+        ]
     )
     stop = budget.keep_busy(5)
     reader = await port.send(

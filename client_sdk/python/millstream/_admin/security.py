@@ -1,0 +1,207 @@
+"""Admin operations on users, API tokens, ACLs and quotas."""
+
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict
+from typing import Any
+
+from millstream._admin.operation import Operation
+from millstream._admin.security_types import (
+    AccessDecision,
+    Acl,
+    AclFilter,
+    CallerInfo,
+    CreatedToken,
+    QuotaEntity,
+    TokenInfo,
+    UserInfo,
+)
+from millstream._client import methods
+from millstream._client.secrets import is_utf8
+from millstream._errors import InvalidRequestError
+from millstream.v1 import security_service_pb2 as pb
+
+# The fields of an ACL that are enums, with the prefix of their values.
+_ENUMS: Mapping[str, tuple[Any, str]] = {
+    "operation": (pb.AclOperation, "ACL_OPERATION_"),
+    "resource_type": (pb.AclResourceType, "ACL_RESOURCE_TYPE_"),
+    "pattern_type": (pb.AclPatternType, "ACL_PATTERN_TYPE_"),
+    "permission": (pb.AclPermission, "ACL_PERMISSION_"),
+}
+_MECHANISMS = {
+    pb.SCRAM_MECHANISM_SHA_256: "SCRAM-SHA-256",
+    pb.SCRAM_MECHANISM_SHA_512: "SCRAM-SHA-512",
+}
+_LIFETIME_MS_MAX = 2**64 - 1
+
+
+async def describe_caller(operation: Operation) -> CallerInfo:
+    """Return the identity of the client."""
+    found = await operation.call(methods.DESCRIBE_CALLER, pb.DescribeCallerRequest())
+    return CallerInfo(
+        found.principal,
+        found.method,
+        found.super_user,
+        found.expires_at_ms or None,
+        found.authentication_mode,
+        found.authorization_mode,
+    )
+
+
+async def alter_user(operation: Operation, name: str, password: str) -> bool:
+    """Set the password of a user, and return True if the user had none."""
+    if not password:
+        raise InvalidRequestError("the password is empty")
+    if not isinstance(password, str) or not is_utf8(password):
+        raise InvalidRequestError("the password must be a string that is valid UTF-8")
+    request = pb.AlterUserRequest(name=name, password=password)
+    return (await operation.call(methods.ALTER_USER, request)).created
+
+
+async def delete_user(operation: Operation, name: str) -> list[str]:
+    """Delete the credentials of a user, and return the ids of the revoked tokens."""
+    response = await operation.call(methods.DELETE_USER, pb.DeleteUserRequest(name=name))
+    return list(response.revoked_token_ids)
+
+
+async def list_users(operation: Operation) -> list[UserInfo]:
+    """Return the users that have a password."""
+    response = await operation.call(methods.LIST_USERS, pb.ListUsersRequest())
+    return [
+        UserInfo(
+            user.name,
+            {_MECHANISMS.get(one.mechanism, "UNKNOWN"): one.iterations for one in user.credentials},
+        )
+        for user in response.users
+    ]
+
+
+async def create_token(
+    operation: Operation, user: str, description: str, lifetime_ms: float | None
+) -> CreatedToken:
+    """Issue a token."""
+    # On the wire, 0 means that the token never expires.
+    if lifetime_ms is not None and not 0 < lifetime_ms <= _LIFETIME_MS_MAX:
+        raise InvalidRequestError("the lifetime must be greater than 0, and at most 100 years")
+    request = pb.CreateTokenRequest(
+        user=user, description=description, lifetime_ms=math.ceil(lifetime_ms or 0)
+    )
+    response = await operation.call(methods.CREATE_TOKEN, request)
+    return CreatedToken(_token(response.token), response.secret)
+
+
+async def revoke_token(operation: Operation, token_id: str) -> None:
+    """Revoke a token."""
+    await operation.call(methods.REVOKE_TOKEN, pb.RevokeTokenRequest(token_id=token_id))
+
+
+async def list_tokens(operation: Operation) -> list[TokenInfo]:
+    """Return all tokens."""
+    response = await operation.call(methods.LIST_TOKENS, pb.ListTokensRequest())
+    return [_token(one) for one in response.tokens]
+
+
+async def create_acls(operation: Operation, acls: Iterable[Acl]) -> list[Acl]:
+    """Add ACLs, and return those that are new."""
+    request = pb.CreateAclsRequest(acls=[_message(one) for one in acls])
+    if not request.acls:
+        return []
+    return [_acl(one) for one in (await operation.call(methods.CREATE_ACLS, request)).created]
+
+
+async def delete_acls(
+    operation: Operation, filters: Iterable[Acl | AclFilter], validate_only: bool
+) -> list[Acl]:
+    """Delete the ACLs that match any of the filters, and return them."""
+    request = pb.DeleteAclsRequest(
+        filters=[_filter(one) for one in filters], validate_only=validate_only
+    )
+    return [_acl(one) for one in (await operation.call(methods.DELETE_ACLS, request)).deleted]
+
+
+async def list_acls(operation: Operation, wanted: AclFilter | None) -> list[Acl]:
+    """Return the ACLs that match a filter."""
+    request = pb.ListAclsRequest(filter=_filter(wanted or AclFilter()))
+    return [_acl(one) for one in (await operation.call(methods.LIST_ACLS, request)).acls]
+
+
+async def check_access(operation: Operation, /, **fields: str) -> AccessDecision:
+    """Explain the decision about the operation that the request's ``fields`` describe."""
+    request = pb.CheckAccessRequest(**_with_enums(fields))
+    found = await operation.call(methods.CHECK_ACCESS, request)
+    acl = _acl(found.acl) if found.HasField("acl") else None
+    return AccessDecision(found.allowed, found.explanation, acl, found.authorization_mode)
+
+
+async def alter_quotas(
+    operation: Operation,
+    entity: QuotaEntity,
+    limits: Mapping[str, float | None],
+    validate_only: bool,
+) -> None:
+    """Set and remove the quotas of one entity."""
+    request = pb.AlterQuotasRequest(
+        entity=pb.QuotaEntity(user=entity.user, client_id=entity.client_id),
+        set={key: value for key, value in limits.items() if value is not None},
+        unset=[key for key, value in limits.items() if value is None],
+        validate_only=validate_only,
+    )
+    await operation.call(methods.ALTER_QUOTAS, request)
+
+
+async def list_quotas(operation: Operation) -> dict[QuotaEntity, dict[str, float]]:
+    """Return the limits of each entity."""
+    response = await operation.call(methods.LIST_QUOTAS, pb.ListQuotasRequest())
+    return {
+        QuotaEntity(
+            one.entity.user if one.entity.HasField("user") else None,
+            one.entity.client_id if one.entity.HasField("client_id") else None,
+        ): dict(sorted(one.limits.items()))
+        for one in response.quotas
+    }
+
+
+def _token(token: pb.Token) -> TokenInfo:
+    expires_at_ms = token.expires_at_ms or None
+    return TokenInfo(
+        token.token_id, token.user, token.description, token.created_at_ms, expires_at_ms
+    )
+
+
+def _acl(message: pb.Acl) -> Acl:
+    names = {
+        name: enum.Name(getattr(message, name)).removeprefix(prefix)
+        for name, (enum, prefix) in _ENUMS.items()
+    }
+    return Acl(message.principal, resource_name=message.resource_name, host=message.host, **names)
+
+
+def _filter(wanted: Acl | AclFilter) -> pb.Acl:
+    """On the wire, an empty field matches everything, which a caller must ask for with None."""
+    message = _message(wanted)
+    for name, value in asdict(wanted).items():
+        is_cluster_name = (
+            name == "resource_name" and message.resource_type == pb.ACL_RESOURCE_TYPE_CLUSTER
+        )
+        if value == "" and not is_cluster_name:
+            raise InvalidRequestError(f"the {name.replace('_', ' ')} of an ACL filter is empty")
+    return message
+
+
+def _message(acl: Acl | AclFilter) -> pb.Acl:
+    return pb.Acl(**_with_enums(asdict(acl)))
+
+
+def _with_enums(fields: Mapping[str, str | None]) -> dict[str, Any]:
+    """Replace the names of enum values with their numbers. Raises InvalidRequestError."""
+    converted: dict[str, Any] = dict(fields)
+    for name, (enum, prefix) in _ENUMS.items():
+        if (text := fields.get(name)) is None:
+            continue
+        known = {key.removeprefix(prefix): number for key, number in enum.items() if number}
+        converted[name] = known.get(str(text).upper().replace("-", "_"))
+        if converted[name] is None:
+            raise InvalidRequestError(
+                f"the {name.replace('_', ' ')} {text!r} is unknown: use one of {', '.join(known)}"
+            )
+    return converted

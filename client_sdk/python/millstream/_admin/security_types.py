@@ -1,0 +1,106 @@
+"""The immutable types of the admin methods for users, tokens, ACLs and quotas.
+
+Operations, resource types, pattern types and permissions have Kafka's names, such as "READ",
+"TOPIC", "PREFIXED" and "ALLOW". Arguments may also be in lower case.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class CallerInfo:
+    """The identity of this client, and the security modes of the node that responded.
+
+    ``method`` is "none", "certificate", "password", "token" or "jwt".
+    """
+
+    principal: str
+    method: str
+    super_user: bool
+    expires_at_ms: int | None
+    authentication_mode: str
+    authorization_mode: str
+
+
+@dataclass(frozen=True, slots=True)
+class UserInfo:
+    """A user with a password. ``iterations`` has the PBKDF2 iterations of each SCRAM mechanism."""
+
+    name: str
+    iterations: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
+class TokenInfo:
+    """An API token, without its secret. ``expires_at_ms`` is None if it does not expire."""
+
+    token_id: str
+    user: str
+    description: str
+    created_at_ms: int
+    expires_at_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class CreatedToken:
+    """A new API token. Clients pass ``secret`` as ``token``. It cannot be retrieved later."""
+
+    info: TokenInfo
+    secret: str = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Acl:
+    """A rule that allows or denies an operation: ``Acl("User:alice", "READ", "TOPIC", "orders")``.
+
+    The cluster needs no ``resource_name``. The literal name "*" stands for all resources of a type.
+    """
+
+    principal: str
+    operation: str
+    resource_type: str
+    resource_name: str = ""
+    pattern_type: str = "LITERAL"
+    permission: str = "ALLOW"
+    host: str = "*"
+
+
+@dataclass(frozen=True, slots=True)
+class AclFilter:
+    """Selects ACLs. None matches every value.
+
+    The pattern type "MATCH" selects all ACLs that apply to ``resource_name``, including prefixes.
+    """
+
+    principal: str | None = None
+    operation: str | None = None
+    resource_type: str | None = None
+    resource_name: str | None = None
+    pattern_type: str | None = None
+    permission: str | None = None
+    host: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class AccessDecision:
+    """Whether the ACLs allow an operation. The object is true if they do.
+
+    ``acl`` is the deciding rule. It is None for a super user, and if no ACL applies.
+    """
+
+    allowed: bool
+    explanation: str
+    acl: Acl | None
+    authorization_mode: str
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+
+@dataclass(frozen=True, slots=True)
+class QuotaEntity:
+    """The clients that a quota applies to. The empty string selects the default."""
+
+    user: str | None = None
+    client_id: str | None = None

@@ -1,0 +1,149 @@
+"""The server side of an HTTP/2 connection on a server that requires a login: see ``strangers``."""
+
+import asyncio
+from collections.abc import Iterable
+from typing import Any, cast
+
+import grpc
+
+from millstream.transport.client_tasks import start_client_task
+from millstream.transport.frames import MAX_CONCURRENT_STREAMS, ErrorCode, settings_frame
+from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
+from millstream.transport.server_connection import GRPC_TYPE, ServerConnection, checked_fields
+from millstream.transport.strangers import CLOSED, STALLED, Anonymous, Stranger, Strangers
+from millstream.transport.stream import Stream
+
+# The concurrent streams of a stranger. Its client queues further calls until the login.
+_STREAMS_MAX = 8
+# A client that has not received the server's settings yet assumes a limit of 100 streams.
+_ABANDONED_MAX = 128
+
+
+class ScreenedConnection(ServerConnection):
+    """Screens each request until one has valid credentials, and is then an ordinary connection.
+
+    The flow-control windows have their usual sizes. A stranger cannot fill them, because its input
+    is not read during a screening, and at most one small message is kept for each of its streams.
+    """
+
+    def __init__(self, strangers: Strangers, *arguments: Any) -> None:
+        """For the other arguments, see ``ServerConnection``."""
+        super().__init__(*arguments)
+        self._strangers = strangers
+        # None after the login.
+        self._stranger: Stranger | None = None
+        self._screening: asyncio.Task[None] | None = None
+        self._usual_abandoned_max = self._abandoned_max
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._stranger = self._strangers.add(self, cast("asyncio.Transport", transport))
+        super().connection_made(transport)
+        if self._stranger is not None:
+            self._abandoned_max = _ABANDONED_MAX
+            self._intake.parse, self._intake.always_reads_little = self._parse_frame, True
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """See ``asyncio.BaseProtocol``. A stranger is counted until its socket is closed."""
+        super().connection_lost(exc)
+        if self._stranger is not None:
+            self._stranger.forget()
+            self.transport = self._intake.transport = CLOSED
+
+    def _greeting(self) -> bytes:
+        return self._settings(self._streams_max if self._stranger is None else _STREAMS_MAX)
+
+    def _log_in(self) -> None:
+        self._stranger, self._abandoned_max = None, self._usual_abandoned_max
+        self._intake.parse, self._intake.always_reads_little = self._parse, False
+        self.outbox.control(settings_frame({MAX_CONCURRENT_STREAMS: self._streams_max}))
+
+    def _parse_frame(self, view: memoryview, frames_max: int) -> bytes:
+        """Parse a single frame, so that parsing can stop right after the headers of a request."""
+        if self._stranger is not None and self._stranger.is_stalled():
+            self.close(ErrorCode.ENHANCE_YOUR_CALM, STALLED)
+        return self._parse(view, 1)
+
+    def _accept(
+        self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
+    ) -> None:
+        if self._stranger is None or anonymous is not None:
+            super()._accept(stream_id, fields, end_stream, anonymous)
+            return
+        found = checked_fields(stream_id, fields)
+        if list_bytes(fields) <= HEADER_LIST_BYTES_MAX:
+            self._intake.hold()
+            method, path = found[b":method"], found[b":path"]
+            work = self._screen(self._stranger, stream_id, method, path, fields, end_stream)
+            self._screening = start_client_task(self._share, work)
+            self._screening.add_done_callback(self._screened)
+        elif GRPC_TYPE.match(found.get(b"content-type", b"")):
+            details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
+            self._refuse(stream_id, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
+        else:
+            self._answer(stream_id, [(b":status", b"431")], end_stream)
+
+    async def _screen(
+        self,
+        stranger: Stranger,
+        stream_id: int,
+        method: bytes,
+        path: bytes,
+        fields: Fields,
+        end_stream: bool,
+    ) -> None:
+        anonymous = await stranger.screen(method, path, fields)
+        if anonymous is None:
+            self._log_in()
+            self._accept(stream_id, fields, end_stream)
+        elif len(self.streams) < _STREAMS_MAX:
+            self._accept(stream_id, anonymous.fields, end_stream, anonymous)
+        elif anonymous.bytes_max:
+            self.reset(stream_id, ErrorCode.REFUSED_STREAM)
+        else:
+            await self._respond_at_once(stream_id, anonymous, end_stream)
+
+    async def _respond_at_once(
+        self, stream_id: int, anonymous: Anonymous, end_stream: bool
+    ) -> None:
+        """Serve a request beyond the limit on streams without waiting for its body. Its client may
+        not know the limit yet, and must still learn that its credentials are wrong."""
+        earlier = set(self.tasks())
+        self._accept(stream_id, anonymous.fields, True, anonymous)
+        if started := set(self.tasks()) - earlier:
+            await asyncio.wait(started)
+        self._flush()
+        if (unsent := self.streams.pop(stream_id, None)) is not None:
+            unsent.close()
+            self.reset(stream_id, ErrorCode.REFUSED_STREAM)
+        elif not end_stream:
+            self.reset(stream_id, ErrorCode.NO_ERROR)
+
+    def _screened(self, task: asyncio.Task[None]) -> None:
+        self._screening = None
+        if task.cancelled():
+            return
+        if task.exception() is not None:
+            self.close(ErrorCode.INTERNAL_ERROR, "the server failed to check the credentials")
+            task.result()  # the event loop logs the exception
+        self._intake.release()
+        self._stream_closed()
+
+    def _end_stream(self, stream: Stream, frames: bytes) -> None:
+        if self._stranger is None:
+            super()._end_stream(stream, frames)
+        else:  # without a timer, which would keep each finished stream in memory
+            stream.finish(frames)
+
+    def _stream_closed(self) -> None:
+        if self._screening is None:
+            super()._stream_closed()
+
+    def tasks(self) -> Iterable[asyncio.Task[None]]:
+        """See ``Accepted``."""
+        return [*super().tasks(), *filter(None, [self._screening])]
+
+    def _lost(self, reason: str) -> None:
+        if self._screening is not None:
+            self._screening.cancel()
+        super()._lost(reason)

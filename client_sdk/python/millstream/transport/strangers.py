@@ -1,0 +1,136 @@
+"""Limits the number, the lifetime and the requests of *strangers*: the connections of a server that
+requires a login, until they have presented valid credentials.
+
+A stranger's requests are *screened* one at a time. The server parses the headers of a request, and
+then reads nothing more from the connection until it has verified their credentials. The body waits
+in the socket meanwhile, so a client may send as much as it likes. After one valid login, the
+connection is an ordinary one.
+"""
+
+import asyncio
+import select
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+from millstream.transport.header_fields import Fields
+from millstream.transport.lobby import Lobby
+from millstream.transport.peers import address_of
+from millstream.transport.server_call import FindHandler, Handler
+
+# After this time, a stranger accepts no more requests. Its client reconnects when it has one.
+_LIFETIME_S = 30.0
+# How much longer its requests in progress may take.
+_GRACE_S = 10.0
+#: The reason for closing a stranger that ``is_stalled``.
+STALLED = "the client has not logged in, and does not read its responses"
+
+
+class _Closed(asyncio.Transport):
+    def is_closing(self) -> bool:
+        return True
+
+    def abort(self) -> None:
+        pass
+
+
+#: Replaces the transport of a closed stranger. A connection is freed only by the cycle collector,
+#: which runs rarely, and its TLS buffers would stay in memory until then.
+CLOSED = _Closed()
+
+
+@dataclass(frozen=True, slots=True)
+class Anonymous:
+    """How to serve a request that has not logged its connection in."""
+
+    #: These replace the path and the headers of the request, which may be large.
+    path: bytes
+    fields: Fields
+    #: The size limit of its message, also after decompression. With 0, its body is discarded.
+    bytes_max: int = 0
+    #: Replaces the handler of its method.
+    handler: Handler | None = None
+
+    def finder(self, find_handler: FindHandler) -> FindHandler:
+        """Return the function that finds the handler of this request."""
+        return find_handler if self.handler is None else lambda method, metadata: self.handler
+
+
+#: Verifies the credentials of a request, given its HTTP method, path, headers and peer. Returns
+#: None if they are valid.
+Screen = Callable[[bytes, bytes, Fields, str], Awaitable[Anonymous | None]]
+
+
+class Closable(Protocol):
+    """The connection of a stranger."""
+
+    def shut_down(self) -> None:
+        """Finish the requests in progress, then close the connection."""
+
+    def close(self) -> None:
+        """Close the connection and cancel its handlers immediately."""
+
+
+class Strangers:
+    """The strangers of one server."""
+
+    def __init__(self, screen: Screen, lobby: Lobby) -> None:
+        self.screen = screen
+        self.lobby = lobby
+
+    def add(self, connection: Closable, transport: asyncio.Transport) -> "Stranger | None":
+        """Count a new connection. Returns None if its client has a verified certificate."""
+        if transport.get_extra_info("peercert"):
+            return None
+        stranger = Stranger(self, connection, transport)
+        self.lobby.add(stranger, stranger.peer, stranger.drop)
+        return stranger
+
+
+class Stranger:
+    """One connection that has not logged in."""
+
+    def __init__(
+        self, strangers: Strangers, connection: Closable, transport: asyncio.Transport
+    ) -> None:
+        self.peer = address_of(transport.get_extra_info("peername"))
+        self._strangers = strangers
+        self._connection = connection
+        self._transport = transport
+        self._loop = asyncio.get_running_loop()
+        self._timer = self._loop.call_later(_LIFETIME_S, self._expire)
+
+    async def screen(self, method: bytes, path: bytes, fields: Fields) -> Anonymous | None:
+        """See ``Screen``. After a valid login, the connection is no longer counted."""
+        anonymous = await self._strangers.screen(method, path, fields, self.peer)
+        if anonymous is None:
+            self.forget()
+        return anonymous
+
+    def is_stalled(self) -> bool:
+        """Return True if the socket's send buffer is full, so that further responses would take up
+        the server's memory. The socket is asked because TLS hides a part of the unsent data."""
+        if self._transport.is_closing():
+            return False
+        endpoint = self._transport.get_extra_info("socket")
+        if endpoint is None or endpoint.fileno() < 0:
+            return False
+        poll = select.poll()
+        poll.register(endpoint.fileno(), select.POLLOUT)
+        return not poll.poll(0)
+
+    def _expire(self) -> None:
+        self._timer = self._loop.call_later(_GRACE_S, self.drop)
+        self._connection.shut_down()
+
+    def drop(self) -> None:
+        """Close the connection without waiting for the client, which may never read."""
+        self._connection.close()
+        self._loop.call_soon(self._transport.abort)
+        self.forget()
+
+    def forget(self) -> None:
+        """Stop counting and timing the connection, because it has logged in or is closed."""
+        self._timer.cancel()
+        self._strangers.lobby.remove(self)
+        self._transport = CLOSED

@@ -1,0 +1,97 @@
+"""Decides whether ACLs allow an operation, by the rules of Kafka's standard authorizer.
+
+A DENY rule wins over every ALLOW rule, and an operation that no rule allows is denied.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+
+from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.security.acls import CLUSTER_NAME
+from millstream_metadata.security.principals import PREFIX, WILDCARD
+from millstream_metadata.security.state import Acl
+
+_EVERYONE = PREFIX + WILDCARD
+_TOPIC, _CLUSTER = pb.ACL_RESOURCE_TYPE_TOPIC, pb.ACL_RESOURCE_TYPE_CLUSTER
+_LITERAL, _PREFIXED = pb.ACL_PATTERN_TYPE_LITERAL, pb.ACL_PATTERN_TYPE_PREFIXED
+# Allowing one of the listed operations also allows the key. Denying it does not deny the key.
+_IMPLIED_BY: Mapping[int, tuple[int, ...]] = {
+    pb.ACL_OPERATION_DESCRIBE: (
+        pb.ACL_OPERATION_READ,
+        pb.ACL_OPERATION_WRITE,
+        pb.ACL_OPERATION_DELETE,
+        pb.ACL_OPERATION_ALTER,
+    ),
+    pb.ACL_OPERATION_DESCRIBE_CONFIGS: (pb.ACL_OPERATION_ALTER_CONFIGS,),
+}
+
+
+def allows(rule: Acl | None) -> bool:
+    """Return True if the result of ``AclIndex.deciding_rule`` allows the operation."""
+    return rule is not None and rule.permission == pb.ACL_PERMISSION_ALLOW
+
+
+class AclIndex:
+    """A set of ACLs. The cost of a decision does not depend on their number."""
+
+    def __init__(self, acls: Iterable[Acl]) -> None:
+        # By principal, resource type, pattern type and resource name.
+        self._rules: dict[tuple[str, int, int, str], list[Acl]] = defaultdict(list)
+        # By principal and resource type.
+        self._prefix_lengths: dict[tuple[str, int], set[int]] = defaultdict(set)
+        # The rules that allow writing to topics, by principal.
+        self._writes: dict[str, list[Acl]] = defaultdict(list)
+        for acl in sorted(acls):
+            principal, _, resource_type, name, pattern_type, operation, _ = acl
+            self._rules[principal, resource_type, pattern_type, name].append(acl)
+            if pattern_type == _PREFIXED:
+                self._prefix_lengths[principal, resource_type].add(len(name))
+            writes = operation in (pb.ACL_OPERATION_WRITE, pb.ACL_OPERATION_ALL)
+            if resource_type == _TOPIC and writes and allows(acl):
+                self._writes[principal].append(acl)
+
+    def deciding_rule(
+        self, principal: str, host: str, operation: int, resource_type: int, name: str
+    ) -> Acl | None:
+        """Return the rule that allows or denies an operation, or None if no rule applies.
+
+        If no rule applies to the resource itself, CREATE on the cluster decides about creating a
+        topic, and WRITE on any topic allows IDEMPOTENT_WRITE on the cluster.
+        """
+        if resource_type == _CLUSTER:
+            name = CLUSTER_NAME
+        allowing = None
+        for acl in self._candidates(principal, resource_type, name):
+            if acl.host not in (host, WILDCARD):
+                continue
+            if acl.operation in (operation, pb.ACL_OPERATION_ALL):
+                if not allows(acl):
+                    return acl
+                allowing = allowing or acl
+            elif allows(acl) and acl.operation in _IMPLIED_BY.get(operation, ()):
+                allowing = allowing or acl
+        if allowing is not None:
+            return allowing
+        if (operation, resource_type) == (pb.ACL_OPERATION_CREATE, _TOPIC):
+            return self.deciding_rule(principal, host, operation, _CLUSTER, CLUSTER_NAME)
+        if (operation, resource_type) == (pb.ACL_OPERATION_IDEMPOTENT_WRITE, _CLUSTER):
+            return self._any_write(principal, host)
+        return None
+
+    def _candidates(self, principal: str, resource_type: int, name: str) -> Iterator[Acl]:
+        rules = self._rules
+        for owner in (principal, _EVERYONE):
+            yield from rules.get((owner, resource_type, _LITERAL, name), ())
+            for length in self._prefix_lengths.get((owner, resource_type), ()):
+                yield from rules.get((owner, resource_type, _PREFIXED, name[:length]), ())
+            yield from rules.get((owner, resource_type, _LITERAL, WILDCARD), ())
+
+    def _any_write(self, principal: str, host: str) -> Acl | None:
+        for acl in self._writes.get(principal, []) + self._writes.get(_EVERYONE, []):
+            if acl.host not in (host, WILDCARD):
+                continue
+            # No topic name contains the wildcard, so only a DENY rule for the whole prefix matches.
+            name = acl.resource_name + (WILDCARD if acl.pattern_type == _PREFIXED else "")
+            if allows(self.deciding_rule(principal, host, pb.ACL_OPERATION_WRITE, _TOPIC, name)):
+                return acl
+        return None

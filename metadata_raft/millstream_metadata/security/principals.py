@@ -1,0 +1,44 @@
+"""The names of principals.
+
+A principal is a user name, however the user has logged in. ACLs write it as ``User:NAME``.
+"""
+
+from millstream_protocol.errors import Reason, ServiceError
+
+PREFIX = "User:"
+#: The name of a caller without credentials in ACLs and quotas.
+ANONYMOUS_NAME = "ANONYMOUS"
+#: The user of the token in ``admin.token.file``. It is always a super user.
+ADMIN_NAME = "millstream-admin"
+#: The user of a call that a node forwards for another node, not for a client. It is a super user.
+NODE_NAME = "millstream-node"
+#: Stands for all principals, hosts or resources in an ACL.
+WILDCARD = "*"
+TEXT_BYTES_MAX = 255
+
+
+def principal_text(name: str) -> str:
+    """Return ``User:NAME``. The name of an anonymous caller is empty."""
+    return PREFIX + (name or ANONYMOUS_NAME)
+
+
+def check_text(field: str, text: str) -> None:
+    """Raise ServiceError INVALID_REQUEST unless the text can be stored and printed."""
+    if len(text.encode(errors="replace")) > TEXT_BYTES_MAX:
+        raise ServiceError(Reason.INVALID_REQUEST, f"{field} has more than {TEXT_BYTES_MAX} bytes")
+    if not text.isprintable():
+        raise ServiceError(Reason.INVALID_REQUEST, f"{field} {text!r} has control characters")
+
+
+def check_user_name(name: str) -> None:
+    """Raise ServiceError INVALID_REQUEST unless a credential may identify this user."""
+    check_text("the user name", name)
+    if not name or name != name.strip():
+        problem = "is empty, or begins or ends with a space"
+    elif name in (ANONYMOUS_NAME, ADMIN_NAME, NODE_NAME, WILDCARD):
+        problem = "is reserved"
+    elif name.startswith(PREFIX):
+        problem = f"must not begin with {PREFIX!r}"
+    else:
+        return
+    raise ServiceError(Reason.INVALID_REQUEST, f"the user name {name!r} {problem}")

@@ -1,0 +1,66 @@
+"""The security part of the image, as immutable values."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import Struct, field
+
+from millstream.v1 import security_service_pb2 as public
+
+
+class ScramCredential(Struct, frozen=True):
+    """The data that verifies a password for one mechanism (RFC 5802)."""
+
+    iterations: int
+    salt: bytes
+    stored_key: bytes
+    server_key: bytes
+
+    def __repr__(self) -> str:
+        return f"ScramCredential(iterations={self.iterations})"
+
+
+class Token(Struct, frozen=True):
+    """An API token."""
+
+    token_id: str
+    user: str
+    description: str
+    created_at_ms: int
+    # 0 if the token does not expire.
+    expires_at_ms: int
+    secret_hash: bytes
+
+
+class Acl(NamedTuple):
+    """A rule in Kafka's ACL model. ``millstream.v1.Acl`` describes the fields."""
+
+    principal: str
+    host: str
+    resource_type: public.AclResourceType.ValueType
+    resource_name: str
+    pattern_type: public.AclPatternType.ValueType
+    operation: public.AclOperation.ValueType
+    permission: public.AclPermission.ValueType
+
+
+class QuotaEntity(NamedTuple):
+    """The clients that a quota applies to. None means that the entity does not have the part, and
+    the empty string selects the default."""
+
+    user: str | None
+    client_id: str | None = None
+
+
+class SecurityState(Struct, frozen=True):
+    """All credentials, ACLs and quotas. A change leaves the other fields the same objects."""
+
+    # By user name and mechanism.
+    credentials: Mapping[tuple[str, public.ScramMechanism.ValueType], ScramCredential] = field(
+        default_factory=dict
+    )
+    # By id.
+    tokens: Mapping[str, Token] = field(default_factory=dict)
+    acls: frozenset[Acl] = frozenset()
+    # By entity and the name of the limit.
+    quotas: Mapping[tuple[QuotaEntity, str], float] = field(default_factory=dict)

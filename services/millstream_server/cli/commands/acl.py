@@ -1,0 +1,338 @@
+"""``millstream acl``: allow, deny, delete, list, check."""
+
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.admin.documents import document
+from millstream_server.cli.invocation.failures import (
+    EXIT_FAILED,
+    CommandError,
+    Finished,
+    UsageError,
+)
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.names import complete_group, complete_topic, complete_user
+from millstream_server.cli.security.acl_output import (
+    acl_lines,
+    resource_of,
+    show_acls,
+    warn_if_unenforced,
+    warn_of_mistakes,
+)
+from millstream_server.cli.security.resources import (
+    EVERYONE,
+    OPERATIONS,
+    USER_PREFIX,
+    Resource,
+    check_applies,
+    parse_operations,
+    parse_principal,
+    parse_resources,
+    spelled,
+)
+from millstream_server.cli.security.users import warn_if_unknown
+
+_FILTERS_PER_REQUEST = 1000
+
+
+def _complete_operation(incomplete: str) -> list[str]:
+    return [name for one in OPERATIONS if (name := spelled([one])).startswith(incomplete)]
+
+
+_USER_ARGUMENT = typer.Argument(
+    metavar="USER",
+    help="The name of a user, or `'*'` for all users, including anonymous clients.",
+    autocompletion=complete_user,
+)
+_OPERATION_ARGUMENT = typer.Argument(
+    metavar="OPERATION",
+    help="`read`, `write`, `create`, `delete`, `alter`, `describe`, `describe-configs`, "
+    "`alter-configs`, `idempotent-write` or `all`.",
+    autocompletion=_complete_operation,
+)
+_USER = Annotated[str, _USER_ARGUMENT]
+_OPERATIONS = Annotated[list[str], _OPERATION_ARGUMENT]
+_TOPICS = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--topic",
+        metavar="TOPIC",
+        help="A topic, a prefix such as `'logs.*'`, or `'*'` for all topics.",
+        autocompletion=complete_topic,
+    ),
+]
+_GROUPS = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--group",
+        metavar="GROUP",
+        help="A consumer group, a prefix, or `'*'` for all groups.",
+        autocompletion=complete_group,
+    ),
+]
+_CLUSTER = Annotated[bool, typer.Option("--cluster", help="The cluster.")]
+_HOST = Annotated[
+    str | None, typer.Option("--host", metavar="ADDRESS", help="The IP address of the client.")
+]
+
+
+def allow(
+    invocation: Invocation,
+    user: _USER,
+    operations: _OPERATIONS,
+    topics: _TOPICS = None,
+    groups: _GROUPS = None,
+    cluster: _CLUSTER = False,
+    host: _HOST = None,
+) -> None:
+    """Allow a user operations on topics, groups or the cluster.
+
+    The command adds an ACL for each operation and resource. Without `--host`, the ACLs apply to
+    all addresses. For example:
+
+        millstream acl allow alice read --topic 'logs.*' --group 'alice-*'
+        millstream acl allow shipper write create --topic 'logs.*'
+    """
+    _add(invocation, "ALLOW", user, operations, parse_resources(topics, groups, cluster), host)
+
+
+def deny(
+    invocation: Invocation,
+    user: _USER,
+    operations: _OPERATIONS,
+    topics: _TOPICS = None,
+    groups: _GROUPS = None,
+    cluster: _CLUSTER = False,
+    host: _HOST = None,
+) -> None:
+    """Deny a user operations, even if other ACLs allow them.
+
+    An operation that no ACL allows is already denied, so use this command for exceptions. It does
+    not affect super users. For example:
+
+        millstream acl deny alice all --topic logs.payments
+    """
+    _add(invocation, "DENY", user, operations, parse_resources(topics, groups, cluster), host)
+
+
+def delete(
+    invocation: Invocation,
+    user: Annotated[str | None, _USER_ARGUMENT] = None,
+    operations: Annotated[list[str] | None, _OPERATION_ARGUMENT] = None,
+    topics: _TOPICS = None,
+    groups: _GROUPS = None,
+    cluster: _CLUSTER = False,
+    host: _HOST = None,
+    permission: Annotated[
+        str | None,
+        typer.Option("--permission", metavar="KIND", help="Only `allow` or only `deny` ACLs."),
+    ] = None,
+) -> None:
+    """Delete ACLs.
+
+    The command shows the matching ACLs and asks for confirmation. Each argument must equal the
+    ACL's value, and an omitted argument matches every value. So `'*'` selects only the ACLs that
+    were created with `'*'`. For example:
+
+        millstream acl delete alice
+        millstream acl delete shipper create --topic 'logs.*'
+    """
+    from millstream import AclFilter
+
+    resources = parse_resources(topics, groups, cluster)
+    if user is None and not resources:
+        raise UsageError("name a user, or pass --topic, --group or --cluster")
+    principal = None if user is None else parse_principal(user)
+    names = parse_operations(operations or ())
+    output = invocation.output
+    with invocation.admin() as admin:
+        found = [
+            acl
+            for acl in admin.list_acls(AclFilter(principal, permission=permission, host=host))
+            if (not names or acl.operation in names)
+            and (not resources or resource_of(acl) in resources)
+        ]
+        if not found:
+            raise CommandError("no ACL matches exactly; `millstream acl list` lists the ACLs")
+        count = _count(len(found))
+        if invocation.dry_run:
+            show_acls(output, found)
+            output.note(f"would delete {count}")
+            return
+        if not invocation.assume_yes:
+            print(f"These ACLs match:{acl_lines(found)}", file=output.stderr)
+        widens = any(acl.permission == "DENY" for acl in found)
+        invocation.confirm(f"{'Deleting a deny ACL can give access. ' * widens}Delete {count}?")
+        # Only the confirmed ACLs are deleted. Denials go last, in case a later request fails.
+        found.sort(key=lambda acl: acl.permission == "DENY")
+        deleted = [
+            acl
+            for start in range(0, len(found), _FILTERS_PER_REQUEST)
+            for acl in admin.delete_acls(found[start : start + _FILTERS_PER_REQUEST])
+        ]
+    if invocation.assume_yes or not output.for_people:
+        show_acls(output, deleted)
+    output.note(f"deleted {_count(len(deleted))}")
+
+
+def list_acls(
+    invocation: Invocation,
+    user: Annotated[str | None, _USER_ARGUMENT] = None,
+    topics: _TOPICS = None,
+    groups: _GROUPS = None,
+    cluster: _CLUSTER = False,
+) -> None:
+    """List the ACLs.
+
+    With a user or a resource, the command lists the ACLs that apply to it, including those for all
+    users and for matching prefixes.
+    """
+    resources = parse_resources(topics, groups, cluster)
+    principal = None if user is None else parse_principal(user)
+    with invocation.admin() as admin:
+        found = [
+            acl
+            for acl in admin.list_acls()
+            if (principal is None or acl.principal in (principal, EVERYONE))
+            and (not resources or any(map(resource_of(acl).overlaps, resources)))
+        ]
+        mode = admin.describe_caller().authorization_mode
+    is_filtered = principal or resources
+    empty = "No ACL applies." if is_filtered else "No ACLs. `millstream acl allow` adds one."
+    show_acls(invocation.output, found, empty)
+    warn_if_unenforced(invocation.output, mode)
+
+
+def check(
+    invocation: Invocation,
+    user: Annotated[
+        str,
+        typer.Argument(
+            metavar="USER",
+            help="The name of a user, or `ANONYMOUS`.",
+            autocompletion=complete_user,
+        ),
+    ],
+    operation: Annotated[
+        str,
+        typer.Argument(
+            metavar="OPERATION",
+            help="An operation, such as `read` or `write`.",
+            autocompletion=_complete_operation,
+        ),
+    ],
+    topics: Annotated[
+        list[str] | None,
+        typer.Option("--topic", metavar="TOPIC", help="A topic.", autocompletion=complete_topic),
+    ] = None,
+    groups: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--group", metavar="GROUP", help="A consumer group.", autocompletion=complete_group
+        ),
+    ] = None,
+    cluster: _CLUSTER = False,
+    host: _HOST = None,
+) -> None:
+    """Explain whether the ACLs allow a user an operation.
+
+    The exit code is 0 if the ACLs allow the operation on every resource, 1 if they do not, and 2
+    after an error. It does not depend on whether the node enforces ACLs. Without `--host`, only the
+    ACLs for all addresses are considered. For example:
+
+        millstream acl check alice read --topic logs.shop
+    """
+    from millstream import AclFilter
+
+    principal, resources = parse_principal(user), parse_resources(topics, groups, cluster)
+    name, *others = _applicable([operation], resources)
+    if others or name == "ALL" or principal == EVERYONE or any(one.is_pattern for one in resources):
+        raise UsageError(
+            "check one operation of one user on named resources; `millstream acl list` accepts "
+            "patterns"
+        )
+    output = invocation.output
+    with invocation.admin() as admin:
+        decisions = [
+            admin.check_access(principal, name, one.type, one.name, host=host or "")
+            for one in resources
+        ]
+        by_host = [
+            acl
+            for one in (() if host else (principal, EVERYONE))
+            for acl in admin.list_acls(AclFilter(one))
+            if acl.host != "*" and any(map(resource_of(acl).overlaps, resources))
+        ]
+    pairs = list(zip(resources, decisions, strict=True))
+    for resource, decision in pairs if output.for_people else ():
+        verdict = "allowed" if decision else "denied"
+        print(f"{name} on {resource} is {verdict}: {decision.explanation}", file=output.stdout)
+    output.show(
+        [
+            {"resourceType": resource.type, "resourceName": resource.name, **document(decision)}
+            for resource, decision in pairs
+        ]
+    )
+    if by_host:
+        output.note(f"these ACLs are considered only with --host:{acl_lines(by_host)}")
+    warn_if_unenforced(output, decisions[0].authorization_mode)
+    if not all(decisions):
+        raise Finished(EXIT_FAILED)
+
+
+def _add(
+    invocation: Invocation,
+    permission: str,
+    user: str,
+    operations: Sequence[str],
+    resources: Sequence[Resource],
+    host: str | None,
+) -> None:
+    from millstream import Acl, AclFilter
+
+    principal, names = parse_principal(user), _applicable(operations, resources)
+    address = _address(host)
+    wanted = dict.fromkeys(
+        Acl(principal, name, *resource, permission=permission, host=address)
+        for resource in resources
+        for name in names
+    )
+    output = invocation.output
+    with invocation.admin() as admin:
+        mode = admin.describe_caller().authorization_mode
+        existing = set(admin.list_acls(AclFilter(principal)))
+        added = [acl for acl in wanted if acl not in existing]
+        if not invocation.dry_run:
+            admin.create_acls(wanted)
+        show_acls(output, added, "Nothing to add: the ACLs already exist.")
+        if added:
+            output.note(f"{'would add' if invocation.dry_run else 'added'} {_count(len(added))}")
+        warn_if_unknown(output, admin, principal.removeprefix(USER_PREFIX))
+    warn_of_mistakes(output, list(wanted))
+    warn_if_unenforced(output, mode)
+
+
+def _applicable(operations: Sequence[str], resources: Sequence[Resource]) -> list[str]:
+    """Parse operations that must exist for all the resources. Raises UsageError."""
+    names = parse_operations(operations)
+    if not resources:
+        raise UsageError("name a resource with --topic, --group or --cluster")
+    for name in names:
+        for resource in resources:
+            check_applies(name, resource)
+    return names
+
+
+def _address(host: str | None) -> str:
+    from millstream_metadata.security.acls import normalized_host
+
+    try:
+        return "*" if host in (None, "*") else normalized_host(host)
+    except ValueError:
+        raise UsageError(f"--host {host!r} is not a single IP address") from None
+
+
+def _count(count: int) -> str:
+    return f"{count} ACL{'s' * (count != 1)}"

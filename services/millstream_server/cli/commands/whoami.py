@@ -1,0 +1,29 @@
+"""``millstream whoami``: shows the principal that the cluster sees."""
+
+from millstream_server.cli.admin.documents import document
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.security.lifetimes import time_text
+
+_COLUMNS = (
+    Column("principal", "principal"),
+    Column("method", "method"),
+    Column("super user", "superUser"),
+    Column("expires", "expires"),
+)
+
+
+def whoami(invocation: Invocation) -> None:
+    """Show the principal that the cluster sees for your credentials.
+
+    The command also shows the security modes of the node. It needs no permission.
+    """
+    with invocation.admin() as admin:
+        caller = admin.describe_caller()
+    row = {**document(caller), "expires": caller.expires_at_ms and time_text(caller.expires_at_ms)}
+    invocation.output.show(document(caller), Table(_COLUMNS, [row]))
+    if invocation.output.for_people:
+        invocation.output.note(
+            f"the node has authentication.mode={caller.authentication_mode} and "
+            f"authorization.mode={caller.authorization_mode}"
+        )

@@ -1,0 +1,1 @@
+"""The logic behind the commands for users, tokens, ACLs, quotas and certificates."""

@@ -1,0 +1,139 @@
+"""Translates the principals, operations and resource patterns of the command line for ACLs."""
+
+import re
+from collections.abc import Iterable, Sequence
+from difflib import get_close_matches
+from typing import NamedTuple
+
+from millstream_server.cli.invocation.failures import UsageError
+
+USER_PREFIX = "User:"
+EVERYONE = "User:*"
+_CONFIGS = ("DESCRIBE_CONFIGS", "ALTER_CONFIGS")
+# An ACL with any other operation would have no effect on the resource.
+_OPERATIONS_BY_TYPE = {
+    "TOPIC": ("READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", *_CONFIGS, "ALL"),
+    "GROUP": ("READ", "DELETE", "DESCRIBE", "ALL"),
+    "CLUSTER": ("CREATE", "ALTER", "DESCRIBE", *_CONFIGS, "IDEMPOTENT_WRITE", "ALL"),
+}
+OPERATIONS = sorted({"CLUSTER_ACTION"}.union(*_OPERATIONS_BY_TYPE.values()))
+_TOPIC_NAME = re.compile(r"[A-Za-z0-9._-]+")
+_SEPARATORS = (".", "_", "-")
+_REGEX_SYNTAX = re.compile(r"[\\^$|+?()\[\]]")
+
+
+class Resource(NamedTuple):
+    """The resource fields of an ACL, in the order of ``millstream.Acl``."""
+
+    type: str
+    name: str
+    pattern_type: str = "LITERAL"
+
+    @property
+    def is_pattern(self) -> bool:
+        """True if it stands for several resources."""
+        return self.pattern_type == "PREFIXED" or self.name == "*"
+
+    @property
+    def likely_mistake(self) -> str:
+        """A warning if the name looks like Kafka's prefix or like a regular expression."""
+        kind, name, is_prefix = self.type.lower(), self.name, self.pattern_type == "PREFIXED"
+        if is_prefix and name.endswith(".") and (name == "." or name[:-1].endswith(_SEPARATORS)):
+            return (
+                f"{name + '*'!r} is not a regular expression, and matches only the {kind}s that "
+                f"begin with {name!r}; did you mean {name[:-1] + '*'!r}?"
+            )
+        if _REGEX_SYNTAX.search(name):
+            return (
+                f"{name + '*' * is_prefix!r} is not a regular expression: only a final * is special"
+            )
+        if not is_prefix and name.endswith(_SEPARATORS):
+            return (
+                f"{name!r} matches only the {kind} with exactly that name; for a prefix, write "
+                f"{name + '*'!r}"
+            )
+        return ""
+
+    def overlaps(self, other: "Resource") -> bool:
+        """Return True if some name matches both."""
+        return self.type == other.type and (self._includes(other) or other._includes(self))
+
+    def _includes(self, other: "Resource") -> bool:
+        if self.pattern_type == "PREFIXED":
+            return other.name.startswith(self.name)
+        return self.name in ("*", other.name)
+
+    def __str__(self) -> str:
+        if self.type == "CLUSTER":
+            return "cluster"
+        return f"{self.type.lower()} {self.name}{'*' if self.pattern_type == 'PREFIXED' else ''}"
+
+
+CLUSTER = Resource("CLUSTER", "kafka-cluster")
+
+
+def parse_resource(kind: str, text: str) -> Resource:
+    """Parse a name, a prefix followed by ``*``, or ``*`` alone. Raises UsageError."""
+    if text == "*":
+        return Resource(kind, text)
+    name = text.removesuffix("*")
+    if not name:
+        raise UsageError(f"the {kind.lower()} name is empty")
+    if "*" in name:
+        raise UsageError(
+            f"{text!r}: an ACL matches a name or a prefix, so * can only be at the end, as in "
+            "'logs.*'"
+        )
+    if kind == "TOPIC" and not _TOPIC_NAME.fullmatch(name):
+        raise UsageError(
+            f"{text!r} matches no topic: use letters, digits, '.', '_' and '-', optionally "
+            "followed by *, and repeat the option for several topics"
+        )
+    return Resource(kind, name, "LITERAL" if name == text else "PREFIXED")
+
+
+def parse_resources(
+    topics: Sequence[str] | None, groups: Sequence[str] | None, cluster: bool
+) -> list[Resource]:
+    """Parse the values of --topic, --group and --cluster. Raises UsageError."""
+    return [
+        *(parse_resource("TOPIC", one) for one in topics or ()),
+        *(parse_resource("GROUP", one) for one in groups or ()),
+        *([CLUSTER] if cluster else []),
+    ]
+
+
+def parse_principal(user: str) -> str:
+    """Return ``User:NAME`` for a name with or without that prefix. Raises UsageError."""
+    name = user.removeprefix(USER_PREFIX)
+    if not name:
+        raise UsageError("the user name is empty")
+    if "*" in name and name != "*":
+        raise UsageError(f"{user!r}: a user cannot be a pattern; name one user, or '*' for all")
+    return USER_PREFIX + name
+
+
+def parse_operations(texts: Iterable[str]) -> list[str]:
+    """Return Kafka's names of operations such as ``describe-configs``. Raises UsageError."""
+    found = [one.upper().replace("-", "_") for text in texts for one in text.split(",")]
+    for operation in found:
+        if operation not in OPERATIONS:
+            near = get_close_matches(operation, OPERATIONS, n=1)
+            advice = f"did you mean {spelled(near)}?" if near else f"use {spelled(OPERATIONS)}"
+            raise UsageError(f"there is no operation {operation.lower()!r}; {advice}")
+    return found
+
+
+def check_applies(operation: str, resource: Resource) -> None:
+    """Raise UsageError if the operation does not exist for the type of the resource."""
+    known = _OPERATIONS_BY_TYPE[resource.type]
+    if operation not in known:
+        raise UsageError(
+            f"{spelled([operation])} is not an operation on a {resource.type.lower()}: use "
+            f"{spelled(known)}"
+        )
+
+
+def spelled(operations: Iterable[str]) -> str:
+    """List operations as they are typed."""
+    return ", ".join(one.lower().replace("_", "-") for one in operations)

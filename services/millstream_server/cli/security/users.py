@@ -1,0 +1,84 @@
+"""Validates the names of users, and reads or generates their passwords."""
+
+import secrets
+import sys
+from collections.abc import Iterable
+from difflib import get_close_matches
+from typing import TYPE_CHECKING
+
+import typer
+
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.output import Output
+from millstream_server.runtime.text.text_files import decode_text
+
+if TYPE_CHECKING:
+    from millstream import Admin
+
+# Far more than the longest password, but it stops the reading of an endless input.
+_INPUT_BYTES_MAX = 64 * 1024
+
+
+def check_name(name: str) -> None:
+    """Raise UsageError unless a user with this name can have credentials and ACLs."""
+    from millstream_metadata.security.principals import check_user_name
+    from millstream_protocol.errors import ServiceError
+
+    try:
+        check_user_name(name)
+    except ServiceError as error:
+        raise UsageError(error.message) from None
+    if "*" in name:
+        raise UsageError(f"the user name {name!r} must not contain *")
+
+
+def suggest_user(name: str, known: Iterable[str]) -> str:
+    """Return advice for a name that is not among the known users."""
+    near = get_close_matches(name, sorted(known), n=1)
+    return f"did you mean {near[0]!r}?" if near else "`millstream user list` lists the users"
+
+
+def warn_if_unknown(output: Output, admin: "Admin", name: str) -> None:
+    """Warn if a user has neither a password nor a token, because the name may be misspelled."""
+    from millstream import MillstreamError
+    from millstream_metadata.security.principals import ADMIN_NAME, ANONYMOUS_NAME, WILDCARD
+
+    if name in (ADMIN_NAME, ANONYMOUS_NAME, WILDCARD):
+        return
+    try:
+        known = {one.name for one in admin.list_users()} | {one.user for one in admin.list_tokens()}
+    except MillstreamError as error:  # Changing quotas does not imply the permission to list users.
+        output.note(f"warning: cannot check that the user {name!r} exists: {error.message}")
+        return
+    if name not in known:
+        output.note(
+            f"warning: {name!r} has no password and no token, so this applies only to a "
+            f"certificate or a JWT with that name, or to a future user; {suggest_user(name, known)}"
+        )
+
+
+def obtain_password(path: str | None, generate: bool) -> str:
+    """Return a generated password, or read one from a file, stdin or a prompt. Raises UsageError
+    and OSError."""
+    if generate:
+        if path is not None:
+            raise UsageError("pass either --generate or --password-file, not both")
+        return secrets.token_hex(16)
+    if path not in (None, "-"):
+        with open(path, "rb") as file:
+            return _single_line(file.read(_INPUT_BYTES_MAX), path)
+    if sys.stdin.isatty():
+        return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
+    return _single_line(sys.stdin.buffer.read(_INPUT_BYTES_MAX), "stdin")
+
+
+def _single_line(data: bytes, source: str) -> str:
+    try:
+        password = decode_text(data).rstrip("\r\n")
+    except ValueError:
+        raise UsageError(f"the password in {source} is not UTF-8") from None
+    if not password:
+        raise UsageError(f"{source} contains no password: provide one, or pass --generate")
+    if "\n" in password or "\r" in password:
+        raise UsageError(f"{source} has several lines, but must contain only the password")
+    return password

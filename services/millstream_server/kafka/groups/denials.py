@@ -1,0 +1,110 @@
+"""How the requests about groups report denied groups and topics."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from millstream_server.kafka.protocol.denials import (
+    Denial,
+    Denials,
+    Screening,
+    entries,
+    partitioned,
+    topic_named,
+)
+from millstream_server.kafka.protocol.messages import (
+    consumer_group_describe,
+    delete_groups,
+    describe_groups,
+    find_coordinator,
+    offset_commit,
+    offset_delete,
+    offset_fetch,
+)
+from millstream_server.runtime.rpc.access import GROUP
+
+_FIRST_VERSION_WITH_KEYS = 4
+_FIRST_VERSION_WITH_GROUPS = 8
+
+
+def _groups(asked: str, answered: str, result: Callable[[str], Any]) -> Denials:
+    return entries(
+        asked, answered, lambda one, denial: denial.put_into(result(one)), lambda one: (GROUP, one)
+    )
+
+
+DESCRIBE = _groups("groups", "groups", lambda one: describe_groups.DescribedGroup(group_id=one))
+DESCRIBE_CONSUMERS = _groups(
+    "group_ids", "groups", lambda one: consumer_group_describe.DescribedGroup(group_id=one)
+)
+DELETE = _groups("groups_names", "results", delete_groups.DeletableGroupResult)
+_KEYS = _groups(
+    "coordinator_keys", "coordinators", partial(find_coordinator.Coordinator, node_id=-1, port=-1)
+)
+_committed = partitioned(
+    offset_commit.OffsetCommitResponseTopic, offset_commit.OffsetCommitResponsePartition
+)
+_deleted = partitioned(
+    offset_delete.OffsetDeleteResponseTopic, offset_delete.OffsetDeleteResponsePartition
+)
+
+
+def coordinators(request: find_coordinator.FindCoordinatorRequest, screening: Screening) -> Any:
+    """FindCoordinator names one group in its older versions."""
+    if screening.version >= _FIRST_VERSION_WITH_KEYS:
+        return _KEYS(request, screening)
+    return screening.first.put_into(find_coordinator.FindCoordinatorResponse(node_id=-1, port=-1))
+
+
+def commits(request: offset_commit.OffsetCommitRequest, screening: Screening) -> Any:
+    """OffsetCommit reports a denied group in every partition."""
+    if denial := screening.denied.get((GROUP, request.group_id)):
+        topics = [_committed(one, denial) for one in request.topics]
+        return offset_commit.OffsetCommitResponse(topics=topics)
+    return entries("topics", "topics", _committed)(request, screening)
+
+
+def deleted_offsets(request: offset_delete.OffsetDeleteRequest, screening: Screening) -> Any:
+    """OffsetDelete reports a denied group in its top-level error code."""
+    if denial := screening.denied.get((GROUP, request.group_id)):
+        return offset_delete.OffsetDeleteResponse(error_code=denial.code)
+    return entries("topics", "topics", _deleted)(request, screening)
+
+
+def fetched_offsets(request: offset_fetch.OffsetFetchRequest, screening: Screening) -> Any:
+    """OffsetFetch names one group in its older versions, and then several."""
+    if screening.version >= _FIRST_VERSION_WITH_GROUPS:
+        return _offsets_of_groups(request, screening)
+    if denial := screening.denied.get((GROUP, request.group_id)):
+        topics = [_no_offsets(one, denial) for one in request.topics or ()]
+        return offset_fetch.OffsetFetchResponse(topics=topics, error_code=denial.code)
+    return entries("topics", "topics", _no_offsets)(request, screening)
+
+
+def _offsets_of_groups(request: offset_fetch.OffsetFetchRequest, screening: Screening) -> None:
+    entries(
+        "groups",
+        "groups",
+        lambda one, denial: offset_fetch.OffsetFetchResponseGroup(one.group_id, (), denial.code),
+        lambda one: (GROUP, one.group_id),
+    )(request, screening)
+    denied: dict[str, list[tuple[Any, Denial]]] = {}
+    for group in request.groups:
+        if group.topics is not None:
+            group.topics, denied[group.group_id] = screening.split(group.topics, topic_named)
+
+    def amend(response: Any) -> None:
+        for group in response.groups:
+            results = (_no_offsets(*one) for one in denied.get(group.group_id, ()))
+            group.topics = [*group.topics, *results]
+
+    screening.amendments.append(amend)
+
+
+def _no_offsets(topic: Any, denial: Denial) -> offset_fetch.OffsetFetchResponseTopic:
+    """The topics of all versions of the response have the same fields."""
+    results = [
+        offset_fetch.OffsetFetchResponsePartition(number, -1, -1, "", denial.code)
+        for number in topic.partition_indexes
+    ]
+    return offset_fetch.OffsetFetchResponseTopic(topic.name, results)

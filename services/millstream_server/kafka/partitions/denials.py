@@ -1,0 +1,53 @@
+"""How the requests about partitions report denied topics."""
+
+from millstream_server.kafka.protocol.denials import Denial, entries, partitioned
+from millstream_server.kafka.protocol.messages import (
+    describe_producers,
+    fetch,
+    list_offsets,
+    produce,
+)
+from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epochs
+from millstream_server.runtime.rpc.access import TOPIC
+
+
+def _produced(topic: produce.TopicProduceData, denial: Denial) -> produce.TopicProduceResponse:
+    results = [
+        denial.put_into(produce.PartitionProduceResponse(one.index, base_offset=-1))
+        for one in topic.partition_data
+    ]
+    return produce.TopicProduceResponse(topic.topic_id, results, topic.name)
+
+
+def _fetched(topic: fetch.FetchTopic, denial: Denial) -> fetch.FetchableTopicResponse:
+    results = [
+        fetch.PartitionData(one.partition, denial.code, -1, records=()) for one in topic.partitions
+    ]
+    return fetch.FetchableTopicResponse(topic.topic_id, results, topic.topic)
+
+
+def _epochs(
+    topic: epochs.OffsetForLeaderTopic, denial: Denial
+) -> epochs.OffsetForLeaderTopicResult:
+    results = [epochs.EpochEndOffset(denial.code, one.partition) for one in topic.partitions]
+    return epochs.OffsetForLeaderTopicResult(topic.topic, results)
+
+
+def _producers(
+    topic: describe_producers.TopicRequest, denial: Denial
+) -> describe_producers.TopicResponse:
+    results = [describe_producers.PartitionResponse(n, *denial) for n in topic.partition_indexes]
+    return describe_producers.TopicResponse(topic.name, results)
+
+
+PRODUCE = entries(
+    "topic_data", "responses", _produced, lambda one: (TOPIC, one.name or one.topic_id)
+)
+FETCH = entries("topics", "responses", _fetched, lambda one: (TOPIC, one.topic or one.topic_id))
+LIST_OFFSETS = entries(
+    "topics",
+    "topics",
+    partitioned(list_offsets.ListOffsetsTopicResponse, list_offsets.ListOffsetsPartitionResponse),
+)
+EPOCHS = entries("topics", "topics", _epochs, lambda one: (TOPIC, one.topic))
+PRODUCERS = entries("topics", "topics", _producers)

@@ -1,0 +1,1 @@
+"""The requests for ACLs, SCRAM credentials and quotas, translated to ``SecurityService``."""

@@ -1,0 +1,38 @@
+"""How the handlers of this package reach ``SecurityService``."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.security.serving.servicer import SecurityServicer
+
+_Response = TypeVar("_Response")
+
+
+class Service:
+    """Calls the methods of the node's servicer. A simulated node has none."""
+
+    def __init__(self, servicer: SecurityServicer | None) -> None:
+        self._servicer = servicer
+
+    async def call(
+        self,
+        method: Callable[[SecurityServicer, Any, Caller], Awaitable[_Response]],
+        twin: Any,
+        call: Call,
+    ) -> _Response:
+        """Serve the equivalent gRPC request, and write its audit line if the route has one. Raises
+        ServiceError."""
+        if self._servicer is None:
+            raise ServiceError(Reason.UNSUPPORTED, "this node does not serve SecurityService")
+        await asyncio.sleep(0)  # thousands of parts may be rejected without waiting for anything
+        work = method(self._servicer, twin, call.caller)
+        return await (work if call.audit is None else call.audited(twin, work, bytes.hex))
+
+
+def invalid(problem: str) -> ServiceError:
+    """Return the error for a request that has no equivalent in gRPC."""
+    return ServiceError(Reason.INVALID_REQUEST, problem)

@@ -1,0 +1,1 @@
+"""Authentication, authorization and quotas, and the service that administers them."""

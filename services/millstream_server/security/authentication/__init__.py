@@ -1,0 +1,1 @@
+"""Verifies credentials, and finds the user that they belong to."""

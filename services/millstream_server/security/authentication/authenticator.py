@@ -1,0 +1,186 @@
+"""Turns the credentials of a client into a ``Login``, for all protocols."""
+
+import hmac
+from typing import TYPE_CHECKING
+
+from millstream_metadata.security.principals import ADMIN_NAME
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.network.addresses import is_loopback
+from millstream_server.runtime.rpc.callers import Caller, Login
+from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.security.audit import SecurityAudit
+from millstream_server.security.authentication.header import parse_authorization
+from millstream_server.security.authentication.login_limiter import (
+    LIMITED,
+    Attempt,
+    Kind,
+    LoginLimiter,
+    limited,
+)
+from millstream_server.security.authentication.password_logins import PasswordLogins
+from millstream_server.security.authentication.tokens import hash_of, is_jwt, token_id_of
+from millstream_server.security.config import SecurityConfig
+
+if TYPE_CHECKING:
+    from millstream_server.security.authentication.jwt.logins import JwtLogins
+
+NEEDS_TLS = (
+    "credentials need TLS when they come from another host: set tls.* on the nodes, or set "
+    "plaintext.credentials.allow=true if the network is trusted"
+)
+# Kafka's Java client converts the lifetime of a login to nanoseconds, which must fit into 64 bits.
+_LIFETIME_MS_MAX = 100 * 365 * 86_400_000
+_NO_CREDENTIALS = (
+    "this cluster requires credentials (authentication.mode=required), and the client sent none: "
+    "use a token, a user name and a password, or a client certificate"
+)
+
+
+class Authenticator:
+    """Runs on the event loop. Every method that verifies credentials raises ServiceError:
+    UNAUTHENTICATED if they are wrong, and a retriable error if the node cannot decide now."""
+
+    def __init__(
+        self,
+        config: SecurityConfig,
+        plane: MetadataPlane,
+        images: FreshImages,
+        clock: Clock,
+        audit: SecurityAudit,
+        jwts: "JwtLogins | None" = None,
+    ) -> None:
+        self._config = config
+        self._plane = plane
+        self._images = images
+        self._clock = clock
+        self._audit = audit
+        self._limiter = LoginLimiter(clock)
+        self.passwords = PasswordLogins(plane, images, self._limiter, audit, config.decoy_key)
+        self._jwts = jwts
+        # The hosts from which the admin token has logged in.
+        self._admin_hosts: set[str] = set()
+
+    def is_private(self, caller: Caller) -> bool:
+        """Return True if secrets may be sent over the caller's connection."""
+        config = self._config
+        return config.has_tls or config.plaintext_credentials_allowed or is_loopback(caller.host)
+
+    async def log_in(self, caller: Caller, authorization: str | None) -> Login | None:
+        """Verify an ``Authorization`` header. Without one, the caller's certificate applies.
+        Returns None for an anonymous caller, if the node accepts such callers."""
+        if authorization is None:
+            return self.without_credentials(caller)
+        try:
+            user, secret = parse_authorization(authorization)
+        except ValueError as error:
+            raise self.failure(caller, "none", "", str(error)) from None
+        if user is None:
+            return await self.with_token(caller, secret)
+        if not self.is_private(caller):
+            raise self.failure(caller, "password", "", NEEDS_TLS)
+        return await self.passwords.with_password(caller, user, secret)
+
+    def without_credentials(self, caller: Caller) -> Login | None:
+        """Return the login of the caller's certificate, or None for an anonymous caller."""
+        if caller.certificate_problem:
+            raise self.failure(caller, "certificate", "", caller.certificate_problem)
+        if caller.principal:
+            return Login(caller.principal, "certificate")
+        if self._config.authentication_mode == "required":
+            raise self.failure(caller, "none", "", _NO_CREDENTIALS)
+        return None
+
+    async def with_token(self, caller: Caller, secret: str) -> Login:
+        """Verify a bearer token. The limit on failed logins never rejects an API token or a JWT
+        that this node knows, or the admin token on a host from which it has logged in before. So
+        one client cannot lock out the running clients on its host."""
+        if not self.is_private(caller):
+            raise self.failure(caller, "token", "", NEEDS_TLS)
+        secret_hash = hash_of(secret)
+        if hmac.compare_digest(secret_hash, self._config.admin_token_hash):
+            if caller.host not in self._admin_hosts:
+                # While wrong guesses are rejected, a correct guess must be rejected too.
+                self._check_rate(caller, Attempt(_kind_of(secret), caller.host))
+                self._admin_hosts.add(caller.host)
+            return Login(ADMIN_NAME, "token")
+        if is_jwt(secret):
+            return await self._with_jwt(caller, secret, secret_hash)
+        token_id = token_id_of(secret) or ""
+        if token_id and token_id not in self._plane.image.security.tokens:
+            self._check_rate(caller, Attempt(Kind.API_TOKEN, caller.host), token_id)
+            await self._images.confirm()  # it may have just been issued through another node
+        token = self._plane.image.security.tokens.get(token_id)
+        if token is None or not hmac.compare_digest(secret_hash, token.secret_hash):
+            attempt = Attempt(_kind_of(secret), caller.host, fingerprint=secret_hash)
+            self._check_rate(caller, attempt, token_id)
+            self._limiter.failed(attempt)
+            raise self.failure(caller, "token", "", "the token is unknown or was revoked", token_id)
+        login = Login(token.user, "token", token.expires_at_ms, token_id)
+        if problem := self.problem_of(login):
+            raise self.failure(caller, "token", token.user, problem, token_id)
+        return login
+
+    def _check_rate(self, caller: Caller, attempt: Attempt, token_id: str = "") -> None:
+        if not self._limiter.allows(attempt):
+            method = "jwt" if attempt.kind is Kind.JWT else "token"
+            self._audit.login_failed(caller, method, "", LIMITED, token_id)
+            raise limited()
+
+    async def _with_jwt(self, caller: Caller, token: str, token_hash: bytes) -> Login:
+        if self._jwts is None:
+            attempt = Attempt(Kind.JWT, caller.host, fingerprint=token_hash)
+            self._check_rate(caller, attempt)
+            self._limiter.failed(attempt)
+            reason = "this node accepts no JWTs, because it has no jwt.jwks.url or jwt.jwks.file"
+            raise self.failure(caller, "jwt", "", reason)
+        try:
+            login = self._jwts.cached(token) or await self._verified(caller, self._jwts, token)
+        except ValueError as error:
+            raise self.failure(caller, "jwt", "", str(error)) from None
+        if problem := self.problem_of(login):
+            raise self.failure(caller, "jwt", login.user, problem)
+        return login
+
+    async def _verified(self, caller: Caller, jwts: "JwtLogins", token: str) -> Login:
+        """Verify a JWT. This costs CPU time, so it counts as a failure unless it gives a login."""
+        attempt = Attempt(Kind.JWT, caller.host)
+        self._check_rate(caller, attempt)
+        try:
+            login = await jwts.verify(token)
+        except (ValueError, ServiceError):
+            self._limiter.failed(attempt)
+            raise
+        if self.problem_of(login):
+            self._limiter.failed(attempt)
+        return login
+
+    def lifetime_ms(self, login: Login) -> int:
+        """Return the time until a login expires, or 0 if it does not expire."""
+        left_ms = login.expires_at_ms - self._clock.wall_ms()
+        return login.expires_at_ms and min(max(1, left_ms), _LIFETIME_MS_MAX)
+
+    def problem_of(self, login: Login) -> str:
+        """Return why an earlier login is no longer valid, or the empty string."""
+        if 0 < login.expires_at_ms <= self._clock.wall_ms():
+            return "the token has expired"
+        tokens = self._plane.image.security.tokens
+        if isinstance(login.credential, str) and login.credential not in tokens:
+            return "the token was revoked"
+        if self._jwts is not None and (problem := self._jwts.problem_of(login)):
+            return problem
+        return self.passwords.problem_of(login)
+
+    def failure(
+        self, caller: Caller, method: str, user: str, reason: str, token_id: str = ""
+    ) -> ServiceError:
+        """Audit a failed login, and return its error."""
+        self._audit.login_failed(caller, method, user, reason, token_id)
+        return ServiceError(Reason.UNAUTHENTICATED, reason)
+
+
+def _kind_of(token: str) -> Kind:
+    if is_jwt(token):
+        return Kind.JWT
+    return Kind.API_TOKEN if token_id_of(token) else Kind.OTHER_TOKEN

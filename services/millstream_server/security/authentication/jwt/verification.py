@@ -1,0 +1,88 @@
+"""Verifies one JWT (RFC 7519 and RFC 8725).
+
+The functions raise ValueError. They never pass on PyJWT's messages, which can quote the token.
+"""
+
+from typing import Any
+
+import jwt
+
+from millstream_metadata.security.principals import check_user_name
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.callers import Login
+from millstream_server.security.authentication.jwt.keys import ALGORITHMS, Key, KeyName
+from millstream_server.security.config import JwtConfig
+
+#: How far the clocks of the provider and the node may differ.
+SKEW_MS = 30_000
+_LENGTH_MAX = 16 * 1024
+# The start of the year 9999. Later times do not fit into the date types of clients.
+_TIME_MAX_S = 253_370_764_800
+_MALFORMED = "the JWT is malformed"
+
+
+def key_name_of(token: str) -> KeyName:
+    """Return the key that a JWT asks for. Headers that carry a key or its URL are ignored."""
+    if len(token) > _LENGTH_MAX:
+        raise ValueError(f"the JWT has more than {_LENGTH_MAX} characters")
+    try:
+        header = jwt.get_unverified_header(token)
+    except (jwt.PyJWTError, ValueError):
+        raise ValueError(_MALFORMED) from None
+    if header.get("alg") not in ALGORITHMS:
+        raise ValueError(f"the JWT's algorithm must be one of {', '.join(ALGORITHMS)}")
+    return KeyName(header.get("kid"), header["alg"])
+
+
+def login_of(token: str, key: Key, config: JwtConfig, now_ms: int) -> Login:
+    """Verify the signature and the claims. The caller must check whether the login has expired."""
+    claims = _claims_of(token, key, config)
+    if "nbf" in claims and _time_ms(claims, "nbf") - SKEW_MS > now_ms:
+        raise ValueError("the JWT is not valid yet")
+    user = claims.get(config.principal_claim)
+    if not isinstance(user, str):
+        raise ValueError(f"the JWT has no claim {config.principal_claim!r} with a user name")
+    try:
+        check_user_name(user)
+    except ServiceError as error:
+        raise ValueError(f"the JWT cannot be used: {error.message}") from None
+    return Login(user, "jwt", _time_ms(claims, "exp") + SKEW_MS, key.identity)
+
+
+def _claims_of(token: str, key: Key, config: JwtConfig) -> dict[str, Any]:
+    try:
+        return jwt.decode(
+            token,
+            key.jwk,
+            algorithms=[key.identity.name.algorithm],
+            issuer=config.issuer,
+            audience=config.audience,
+            # PyJWT would compare the times with the system's clock, not with the node's.
+            options={
+                "require": ["exp", "iss", "aud"],
+                "verify_exp": False,
+                "verify_nbf": False,
+                "verify_iat": False,
+                "verify_sub": False,
+                "verify_jti": False,
+            },
+        )
+    except jwt.InvalidSignatureError:
+        problem = "the JWT's signature is wrong"
+    except jwt.MissingRequiredClaimError as error:
+        problem = f"the JWT has no claim {error.claim!r}"
+    except jwt.InvalidIssuerError:
+        problem = "the JWT's issuer does not match jwt.issuer"
+    except jwt.InvalidAudienceError:
+        problem = "the JWT's audience does not match jwt.audience"
+    except (jwt.PyJWTError, ValueError, RecursionError):
+        problem = _MALFORMED
+    raise ValueError(problem)
+
+
+def _time_ms(claims: dict[str, Any], name: str) -> int:
+    """Return a time claim. It is never negative, because an expiry of 0 would mean "never"."""
+    seconds = claims[name]
+    if type(seconds) not in (int, float) or not 0 <= seconds <= _TIME_MAX_S:
+        raise ValueError(f"the JWT's claim {name!r} is not a time in seconds since 1970")
+    return int(seconds * 1000)

@@ -1,0 +1,1 @@
+"""Applies the ACLs to calls."""

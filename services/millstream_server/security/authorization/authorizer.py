@@ -1,0 +1,258 @@
+"""The one check that decides whether a caller may perform an operation, for all protocols."""
+
+from collections.abc import Mapping, Sequence
+
+from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.security.acl_index import AclIndex, allows
+from millstream_metadata.security.acls import CLUSTER_NAME, operation_name, resource_text
+from millstream_metadata.security.principals import ADMIN_NAME, NODE_NAME, principal_text
+from millstream_metadata.security.state import Acl
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.rpc.access import (
+    UNRESTRICTED,
+    Access,
+    Operation,
+    Resource,
+    ResourceType,
+)
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.security.audit import SecurityAudit
+from millstream_server.security.config import SecurityConfig
+
+_ACL_TYPES: Mapping[ResourceType, int] = {
+    ResourceType.TOPIC: pb.ACL_RESOURCE_TYPE_TOPIC,
+    ResourceType.GROUP: pb.ACL_RESOURCE_TYPE_GROUP,
+    ResourceType.CLUSTER: pb.ACL_RESOURCE_TYPE_CLUSTER,
+}
+# A client looks up a topic or group before it uses it, so DESCRIBE is the first denial that it
+# receives. These hints depend only on the type, and therefore reveal nothing about the resource.
+_DESCRIBE_HINTS: Mapping[ResourceType, str] = {
+    ResourceType.TOPIC: "; producing needs WRITE and consuming needs READ, which include DESCRIBE",
+    ResourceType.GROUP: "; consuming in a group needs READ, which includes DESCRIBE",
+}
+# The limits on the decisions that one call remembers.
+_DECISIONS_MAX = 20_000
+_NAME_LENGTH_MAX = 255
+
+_Question = tuple[ResourceType, str | bytes, Operation | None]
+
+
+class Authorizer:
+    """The ACLs of the node's image. Runs on the event loop."""
+
+    def __init__(
+        self,
+        config: SecurityConfig,
+        plane: MetadataPlane,
+        images: FreshImages,
+        audit: SecurityAudit,
+    ) -> None:
+        self.plane = plane
+        self.images = images
+        self.audit = audit
+        self.enforces = config.authorization_mode == "enforce"
+        self.is_on = config.authorization_mode != "off"
+        self._super_users = config.super_users | set(map(principal_text, (ADMIN_NAME, NODE_NAME)))
+        self._acls: frozenset[Acl] = frozenset()
+        #: Replaced whenever the ACLs change.
+        self.index = AclIndex(())
+
+    def update(self, acls: frozenset[Acl]) -> None:
+        """Use the ACLs of a new image."""
+        if acls is not self._acls:
+            self._acls, self.index = acls, AclIndex(acls)
+
+    def is_super_user(self, principal: str) -> bool:
+        """Return True if ACLs do not apply to a principal, given as ``User:NAME``."""
+        return principal in self._super_users
+
+    def access_of(self, caller: Caller, action: str, operation: Operation) -> Access:
+        """Return the access for calls of one row. ``action`` names the row in the audit log."""
+        if not self.is_on or self.is_super_user(principal_text(caller.principal)):
+            return UNRESTRICTED
+        return CallAccess(self, caller, action, operation)
+
+
+class CallAccess(Access):
+    """Remembers its decisions. This makes repeated checks cheap, and shows which open calls a
+    change of the ACLs affects."""
+
+    restricted = True
+
+    def __init__(
+        self, authorizer: Authorizer, caller: Caller, action: str, operation: Operation
+    ) -> None:
+        self.enforced = authorizer.enforces
+        self._authorizer = authorizer
+        self._caller = caller
+        self._action = action
+        self._operation = operation
+        self._principal = principal_text(caller.principal)
+        self._host = caller.host
+        # The decisions, and the ACLs that they are based on.
+        self._decisions: dict[_Question, bool] = {}
+        self._index = authorizer.index
+        # The first permission that was lost since it was used.
+        self._lost: _Question | None = None
+        # True if a decision has changed, or may have changed because it was not remembered.
+        self._changed = False
+        self._forgot = False
+        self._is_resumable = False
+
+    def allow_resumption(self) -> None:
+        """See ``Access``."""
+        self._is_resumable = True
+
+    def denial(
+        self, kind: ResourceType, name: str | bytes | None, operation: Operation | None = None
+    ) -> ServiceError | None:
+        """See ``Access``."""
+        if self._index is not self._authorizer.index:
+            self._review()
+        if name is None or self._decisions.get((kind, name, operation)):
+            return None
+        question = kind, name, operation
+        allowed = self._decide(question)
+        if allowed is False:
+            self._report(question)
+        if allowed or not self.enforced:
+            return None
+        if allowed is not None:
+            return self._error(question)
+        if isinstance(name, bytes):
+            return ServiceError(Reason.UNKNOWN_TOPIC, f"no topic has the id {name.hex()}")
+        return ServiceError(
+            Reason.UNAVAILABLE, "the node has not loaded the ACLs yet", indeterminate=False
+        )
+
+    def permits(
+        self, kind: ResourceType, name: str | bytes, operation: Operation | None = None
+    ) -> bool:
+        """See ``Access``."""
+        question = kind, name, operation
+        allowed = self._decide(question)
+        if self.enforced:
+            return bool(allowed)
+        # Operators need to know which searches will lose topics, but not about each listing.
+        if allowed is False and (operation or self._operation) is not Operation.DESCRIBE:
+            self._report(question)
+        return True
+
+    async def check(self, resources: Sequence[Resource]) -> None:
+        """See ``Access``."""
+        doubtful = [one for one in resources if not self._is_allowed(one)]
+        if not doubtful:
+            return
+        # An ACL or a topic may have just been created through another node.
+        is_current = self.enforced and await self._authorizer.images.catch_up()
+        for resource in doubtful:
+            error = self.denial(*resource)
+            # A topic id that the current image lacks can never become known.
+            if error is not None and not (is_current and error.reason is Reason.UNKNOWN_TOPIC):
+                raise error
+
+    def change(self, *, resumable: bool) -> ServiceError | None:
+        """Return the error that ends an open call after a change of the ACLs, if it is affected.
+        A ``resumable`` call also ends if it has gained a permission that it had asked for."""
+        if self._index is not self._authorizer.index:
+            self._review()
+        if not self.enforced:
+            return None
+        resumable |= self._is_resumable
+        if self._lost is not None and not resumable:
+            self._report(self._lost)
+            return self._error(self._lost)
+        if self._changed and (resumable or self._forgot):
+            return ServiceError(
+                Reason.UNAVAILABLE, f"the permissions of {self._principal} have changed: call again"
+            )
+        return None
+
+    def repeat_reports(self) -> None:
+        """In audit mode, log again what an open call would be denied."""
+        if self._index is not self._authorizer.index:
+            self._review()
+        for question, allowed in self._decisions.items():
+            if not allowed and (question[2] or self._operation) is not Operation.DESCRIBE:
+                self._report(question)
+
+    def _is_allowed(self, resource: Resource) -> bool:
+        kind, name, operation = resource
+        return name is None or bool(self._decide((kind, name, operation)))
+
+    def _decide(self, question: _Question) -> bool | None:
+        """Return whether the ACLs allow an operation, or None if the image does not show that."""
+        if self._index is not self._authorizer.index:
+            self._review()
+        allowed = self._decisions.get(question)
+        if allowed is None and (allowed := self._evaluate(question)) is not None:
+            if len(self._decisions) < _DECISIONS_MAX and len(question[1]) <= _NAME_LENGTH_MAX:
+                self._decisions[question] = allowed
+            else:
+                self._forgot = True
+        return allowed
+
+    def _evaluate(self, question: _Question) -> bool | None:
+        kind, name, operation = question
+        image = self._authorizer.plane.image
+        if not image.version:
+            return None
+        if isinstance(name, bytes):
+            if name not in image.topics:
+                return None
+            name = image.topics[name].name
+        rule = self._index.deciding_rule(
+            self._principal, self._host, operation or self._operation, _ACL_TYPES[kind], name
+        )
+        return allows(rule)
+
+    def _review(self) -> None:
+        self._index = self._authorizer.index
+        self._changed |= self._forgot
+        for question, before in self._decisions.items():
+            allowed = self._evaluate(question)
+            if allowed is not None and allowed != before:
+                self._decisions[question], self._changed = allowed, True
+                if before:
+                    self._lost = self._lost or question
+
+    def _name_of(self, name: str | bytes) -> str:
+        if isinstance(name, str):
+            return name
+        topic = self._authorizer.plane.image.topics.get(name)
+        return name.hex() if topic is None else topic.name
+
+    def _report(self, question: _Question) -> None:
+        kind, name, operation = question
+        self._authorizer.audit.denied(
+            self._caller,
+            self._action,
+            operation_name(operation or self._operation),
+            resource_text(_ACL_TYPES[kind], self._name_of(name)),
+            enforced=self.enforced,
+        )
+
+    def _error(self, question: _Question) -> ServiceError:
+        kind, name, operation = question
+        if isinstance(name, bytes) and not self._evaluate((kind, name, Operation.DESCRIBE)):
+            shown, resource = name.hex(), f"the topic with id {name.hex()}"
+        else:
+            shown = CLUSTER_NAME if kind is ResourceType.CLUSTER else self._name_of(name)
+            resource = resource_text(_ACL_TYPES[kind], shown)
+        wanted = operation_name(operation or self._operation)
+        if wanted == Operation.IDEMPOTENT_WRITE.name:
+            resource += ", or WRITE on any topic"
+        elif wanted == Operation.DESCRIBE.name:
+            resource += _DESCRIBE_HINTS.get(kind, "")
+        return ServiceError(
+            Reason.PERMISSION_DENIED,
+            f"{self._principal} does not have the permission {wanted} on {resource}",
+            {
+                "principal": self._principal,
+                "operation": wanted,
+                "resource_type": kind.value,
+                "resource": shown,
+            },
+        )

@@ -1,0 +1,1 @@
+"""Enforces quotas: token buckets, the accounts of clients, and the admission of calls."""

@@ -1,0 +1,1 @@
+"""Admits the callers of a node, and serves ``SecurityService``."""

@@ -1,0 +1,159 @@
+"""Validates the requests of ``SecurityService``, and turns them into changes. No I/O."""
+
+from collections.abc import Iterable, Mapping
+
+from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.security import acls, quotas, records
+from millstream_metadata.security.principals import check_text, check_user_name
+from millstream_metadata.security.state import Acl, ScramCredential, SecurityState, Token
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import (
+    ChangeSecurity,
+    QuotaRecord,
+    ScramCredentialRecord,
+)
+from millstream_server.security.authentication import scram
+from millstream_server.security.authentication.tokens import hash_of
+
+PASSWORD_BYTES_MAX = 1024
+ACLS_PER_REQUEST_MAX = 1000
+_SALT_BYTES_MAX = 128
+_DAY_MS = 86_400_000
+_LIFETIME_MS_MAX = 36_500 * _DAY_MS
+# An expired token is kept for this long, so that a login with it reports the expiry.
+_EXPIRED_TOKEN_MS = 7 * _DAY_MS
+
+
+def check_user_change(request: pb.AlterUserRequest) -> None:
+    """Raise ServiceError INVALID_REQUEST if the request is invalid."""
+    check_user_name(request.name)
+    mechanisms = [*(one.mechanism for one in request.salted_passwords), *request.deleted_mechanisms]
+    if bool(request.password) == bool(mechanisms):
+        raise _invalid("set either a password, or changes for individual mechanisms")
+    if len(request.password.encode()) > PASSWORD_BYTES_MAX or "\0" in request.password:
+        raise _invalid(f"a password can have {PASSWORD_BYTES_MAX} bytes, and no null character")
+    if request.password and ":" in request.name:
+        raise _invalid(
+            f"the user {request.name!r} cannot have a password, because HTTP's Basic scheme does "
+            "not allow a colon in a user name: choose another name, or create a token"
+        )
+    if len(set(mechanisms)) < len(mechanisms) or not scram.HASH_NAMES.keys() >= set(mechanisms):
+        raise _invalid("each mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512, and appear once")
+    for one in request.salted_passwords:
+        if not scram.ITERATIONS_MIN <= one.iterations <= scram.ITERATIONS_MAX:
+            raise _invalid(
+                f"iterations must be between {scram.ITERATIONS_MIN} and {scram.ITERATIONS_MAX}"
+            )
+        if not 0 < len(one.salt) <= _SALT_BYTES_MAX:
+            raise _invalid(f"the salt must have between 1 and {_SALT_BYTES_MAX} bytes")
+        # Kafka accepts other lengths than that of the hash, and the tests of kafka-go rely on it.
+        # ``scram.credential_of`` makes such a credential unusable.
+        if not one.salted_password:
+            raise _invalid("the salted password is empty")
+
+
+def user_change(
+    state: SecurityState,
+    request: pb.AlterUserRequest,
+    hashed: Mapping[scram.Mechanism, ScramCredential],
+) -> ChangeSecurity:
+    """``hashed`` has the credentials for the request's password. Raises ServiceError."""
+    name, credentials = request.name, dict(hashed)
+    for one in request.salted_passwords:
+        credentials[one.mechanism] = scram.credential_of(
+            one.mechanism, one.iterations, one.salt, one.salted_password
+        )
+    if any((name, one) not in state.credentials for one in request.deleted_mechanisms):
+        raise ServiceError(
+            Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no credential for this mechanism"
+        )
+    return ChangeSecurity(
+        credentials=[records.credential_record(name, *one) for one in credentials.items()],
+        removed_credentials=_credential_keys(name, request.deleted_mechanisms),
+    )
+
+
+def user_deletion(state: SecurityState, name: str) -> ChangeSecurity:
+    """Remove the passwords and tokens of a user. Raises ServiceError UNKNOWN_CREDENTIAL."""
+    token_ids = sorted(token.token_id for token in state.tokens.values() if token.user == name)
+    if not token_ids and not has_password(state, name):
+        raise ServiceError(Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no password or token")
+    return ChangeSecurity(
+        removed_credentials=_credential_keys(name, scram.HASH_NAMES), removed_token_ids=token_ids
+    )
+
+
+def has_password(state: SecurityState, name: str) -> bool:
+    """Return True if the user has a credential for any mechanism."""
+    return any((name, mechanism) in state.credentials for mechanism in scram.HASH_NAMES)
+
+
+def token_creation(
+    state: SecurityState, request: pb.CreateTokenRequest, token_id: str, secret: str, now_ms: int
+) -> ChangeSecurity:
+    """Add a token, and remove those that expired long ago. Raises ServiceError."""
+    check_user_name(request.user)
+    check_text("the description", request.description)
+    if request.lifetime_ms > _LIFETIME_MS_MAX:
+        raise _invalid("the lifetime can be at most 100 years")
+    expires_at_ms = now_ms + request.lifetime_ms if request.lifetime_ms else 0
+    token = Token(
+        token_id, request.user, request.description, now_ms, expires_at_ms, hash_of(secret)
+    )
+    return ChangeSecurity(
+        tokens=[records.token_record(token)],
+        removed_token_ids=[
+            old.token_id
+            for old in state.tokens.values()
+            if 0 < old.expires_at_ms < now_ms - _EXPIRED_TOKEN_MS
+        ],
+    )
+
+
+def valid_acls(request: pb.CreateAclsRequest) -> list[Acl]:
+    """Return the distinct ACLs of a request. Raises ServiceError INVALID_REQUEST."""
+    if not 0 < len(request.acls) <= ACLS_PER_REQUEST_MAX:
+        raise _invalid(f"a request must have between 1 and {ACLS_PER_REQUEST_MAX} ACLs")
+    return sorted({acls.validated(records.acl_of(one)) for one in request.acls})
+
+
+def matching_acls(state: SecurityState, filters: Iterable[pb.Acl]) -> list[Acl]:
+    """Return the ACLs that match any of the filters. Raises ServiceError INVALID_REQUEST."""
+    wanted = {
+        one._replace(host=one.host and acls.checked_host(one.host))
+        for one in map(records.acl_of, filters)
+    }
+    if len(wanted) > ACLS_PER_REQUEST_MAX:
+        raise _invalid(f"a request can have at most {ACLS_PER_REQUEST_MAX} filters")
+    partial = [one for one in wanted if one not in state.acls]
+    return sorted(
+        acl for acl in state.acls if acl in wanted or any(acls.matches(one, acl) for one in partial)
+    )
+
+
+def quota_change(request: pb.AlterQuotasRequest) -> ChangeSecurity:
+    """Raises ServiceError INVALID_REQUEST."""
+    quotas.check_entity(records.entity_of(request.entity))
+    if not request.set and not request.unset:
+        raise _invalid("the request neither sets nor removes a quota")
+    for key, value in request.set.items():
+        quotas.check_limit(key, value)
+    for key in request.unset:
+        quotas.check_key(key)
+        if key in request.set:
+            raise _invalid(f"{key} is both set and removed")
+    entity = request.entity
+    return ChangeSecurity(
+        quotas=[QuotaRecord(entity=entity, key=key, value=request.set[key]) for key in request.set],
+        removed_quotas=[QuotaRecord(entity=entity, key=key) for key in set(request.unset)],
+    )
+
+
+def _credential_keys(
+    name: str, mechanisms: Iterable[scram.Mechanism]
+) -> list[ScramCredentialRecord]:
+    return [ScramCredentialRecord(user=name, mechanism=mechanism) for mechanism in mechanisms]
+
+
+def _invalid(problem: str) -> ServiceError:
+    return ServiceError(Reason.INVALID_REQUEST, problem)

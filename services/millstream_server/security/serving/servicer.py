@@ -1,0 +1,305 @@
+"""The public ``SecurityService``. The node that a client calls validates the request and hashes its
+secrets, so the controller and the Raft log never see a password or a token."""
+
+import asyncio
+from collections import defaultdict
+from contextlib import suppress
+from typing import Any
+
+from millstream.v1 import security_service_pb2 as pb
+from millstream_metadata.security import acls, records
+from millstream_metadata.security.acl_index import allows
+from millstream_metadata.security.principals import principal_text
+from millstream_metadata.security.state import QuotaEntity, SecurityState
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
+from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.watch_streams import out_of_touch
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.security.authentication import scram
+from millstream_server.security.authentication.tokens import new_token, token_id_of
+from millstream_server.security.serving import changes
+from millstream_server.security.serving.guard import Guard
+
+
+class SecurityServicer:
+    """Serves gRPC calls, and the equivalent requests of the Kafka port."""
+
+    def __init__(self, plane: MetadataPlane, guard: Guard, clock: Clock) -> None:
+        self._plane = plane
+        self._guard = guard
+        self._clock = clock
+
+    def register(self, table: CallTable) -> None:
+        """Add the service to a table of calls."""
+        table.add(SECURITY_SERVICE, self)
+
+    async def describe_caller(
+        self, request: pb.DescribeCallerRequest, caller: Caller
+    ) -> pb.DescribeCallerResponse:
+        """Return the caller's principal."""
+        principal, login, config = (
+            principal_text(caller.principal),
+            caller.login,
+            self._guard.config,
+        )
+        return pb.DescribeCallerResponse(
+            principal=principal,
+            method=login.method if login else "certificate" if caller.principal else "none",
+            super_user=self._guard.authorizer.is_super_user(principal),
+            expires_at_ms=login.expires_at_ms if login else 0,
+            authentication_mode=config.authentication_mode,
+            authorization_mode=config.authorization_mode,
+        )
+
+    async def alter_user(
+        self, request: pb.AlterUserRequest, caller: Caller
+    ) -> pb.AlterUserResponse:
+        """Set or delete the credentials of a user."""
+        changes.check_user_change(request)
+        if request.password or request.salted_passwords:
+            self._check_private(caller)
+        hashed = {
+            mechanism: await asyncio.to_thread(scram.new_credential, mechanism, request.password)
+            for mechanism in (scram.HASH_NAMES if request.password else ())
+        }
+        state = await self._current_state()
+        await self._commit(changes.user_change(state, request, hashed), caller)
+        return pb.AlterUserResponse(created=not changes.has_password(state, request.name))
+
+    async def delete_user(
+        self, request: pb.DeleteUserRequest, caller: Caller
+    ) -> pb.DeleteUserResponse:
+        """Delete the passwords and tokens of a user."""
+        change = changes.user_deletion(await self._current_state(), request.name)
+        caller.add_to_audit({"token_ids": listed(change.removed_token_ids)})
+        await self._commit(change, caller)
+        return pb.DeleteUserResponse(revoked_token_ids=change.removed_token_ids)
+
+    async def list_users(
+        self, request: pb.ListUsersRequest, caller: Caller
+    ) -> pb.ListUsersResponse:
+        """Return the users that have a password."""
+        credentials = (await self._newest_state()).credentials
+        response = pb.ListUsersResponse()
+        for name, mechanism in sorted(credentials):
+            if not response.users or response.users[-1].name != name:
+                response.users.add(name=name)
+            iterations = credentials[name, mechanism].iterations
+            response.users[-1].credentials.add(mechanism=mechanism, iterations=iterations)
+        return response
+
+    async def create_token(
+        self, request: pb.CreateTokenRequest, caller: Caller
+    ) -> pb.CreateTokenResponse:
+        """Issue a token."""
+        self._check_private(caller)
+        token_id, secret = new_token()
+        state = await self._current_state()
+        change = changes.token_creation(state, request, token_id, secret, self._clock.wall_ms())
+        caller.add_to_audit({"token_id": token_id})
+        await self._commit(change, caller)
+        return pb.CreateTokenResponse(token=change.tokens[0].token, secret=secret)
+
+    async def revoke_token(
+        self, request: pb.RevokeTokenRequest, caller: Caller
+    ) -> pb.RevokeTokenResponse:
+        """Revoke a token."""
+        token_id = _revoked_id(request)
+        if (token := (await self._current_state()).tokens.get(token_id)) is None:
+            raise ServiceError(Reason.UNKNOWN_CREDENTIAL, f"no token has the id {token_id!r}")
+        caller.add_to_audit({"user": token.user})
+        await self._commit(ChangeSecurity(removed_token_ids=[token_id]), caller)
+        return pb.RevokeTokenResponse()
+
+    async def list_tokens(
+        self, request: pb.ListTokensRequest, caller: Caller
+    ) -> pb.ListTokensResponse:
+        """Return all tokens."""
+        tokens = (await self._newest_state()).tokens.values()
+        ordered = sorted(tokens, key=lambda one: (one.user, one.created_at_ms, one.token_id))
+        return pb.ListTokensResponse(tokens=map(records.token_message, ordered))
+
+    async def create_acls(
+        self, request: pb.CreateAclsRequest, caller: Caller
+    ) -> pb.CreateAclsResponse:
+        """Add ACLs."""
+        wanted = changes.valid_acls(request)
+        existing = (await self._current_state()).acls
+        created = [records.acl_message(acl) for acl in wanted if acl not in existing]
+        if created:
+            await self._commit(ChangeSecurity(acls=created), caller)
+        return pb.CreateAclsResponse(created=created)
+
+    async def delete_acls(
+        self, request: pb.DeleteAclsRequest, caller: Caller
+    ) -> pb.DeleteAclsResponse:
+        """Delete the ACLs that match the filters."""
+        state = await self._current_state()
+        found = await asyncio.to_thread(changes.matching_acls, state, request.filters)
+        deleted = list(map(records.acl_message, found))
+        if deleted and not request.validate_only:
+            await self._commit(ChangeSecurity(removed_acls=deleted), caller)
+        return pb.DeleteAclsResponse(deleted=deleted)
+
+    async def list_acls(self, request: pb.ListAclsRequest, caller: Caller) -> pb.ListAclsResponse:
+        """Return the ACLs that match a filter."""
+        found = changes.matching_acls(await self._newest_state(), [request.filter])
+        return pb.ListAclsResponse(acls=map(records.acl_message, found))
+
+    async def check_access(
+        self, request: pb.CheckAccessRequest, caller: Caller
+    ) -> pb.CheckAccessResponse:
+        """Explain the decision about one operation."""
+        acls.check_principal(request.principal)
+        acls.check_kinds(request.resource_type, request.operation)
+        host = acls.checked_host(request.host)
+        await self._newest_state()
+        authorizer = self._guard.authorizer
+        response = pb.CheckAccessResponse(authorization_mode=self._guard.config.authorization_mode)
+        rule = authorizer.index.deciding_rule(
+            request.principal, host, request.operation, request.resource_type, request.resource_name
+        )
+        if authorizer.is_super_user(request.principal):
+            response.allowed, response.explanation = True, f"{request.principal} is a super user"
+        elif rule is None:
+            response.explanation = (
+                f"no ACL allows {request.principal} {acls.operation_name(request.operation)} on "
+                + acls.resource_text(request.resource_type, request.resource_name)
+            )
+        else:
+            response.allowed = allows(rule)
+            response.explanation = f"this ACL applies: {acls.acl_text(rule)}"
+            response.acl.CopyFrom(records.acl_message(rule))
+        return response
+
+    async def alter_quotas(
+        self, request: pb.AlterQuotasRequest, caller: Caller
+    ) -> pb.AlterQuotasResponse:
+        """Set and remove the quotas of an entity."""
+        change = changes.quota_change(request)
+        if not request.validate_only:
+            await self._commit(change, caller)
+        return pb.AlterQuotasResponse()
+
+    async def list_quotas(
+        self, request: pb.ListQuotasRequest, caller: Caller
+    ) -> pb.ListQuotasResponse:
+        """Return all quotas."""
+        limits: dict[QuotaEntity, dict[str, float]] = defaultdict(dict)
+        for (entity, key), value in (await self._newest_state()).quotas.items():
+            limits[entity][key] = value
+        return pb.ListQuotasResponse(
+            quotas=[
+                pb.Quota(entity=records.entity_message(entity), limits=limits[entity])
+                for entity in sorted(limits, key=records.entity_order)
+            ]
+        )
+
+    def _check_private(self, caller: Caller) -> None:
+        if not self._guard.authenticator.is_private(caller):
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
+                "passwords and tokens need TLS or a loopback connection, unless the node has "
+                "plaintext.credentials.allow=true",
+            )
+
+    async def _newest_state(self) -> SecurityState:
+        """Return the state for a read, which may be stale while the quorum is unreachable."""
+        await self._guard.images.catch_up()
+        return (await self._plane.wait_for_version(1)).security
+
+    async def _current_state(self) -> SecurityState:
+        """Return the state that a change is based on. Raises ServiceError."""
+        if not self._plane.in_touch():
+            raise out_of_touch()
+        try:
+            return (await self._plane.read_barrier()).security
+        except ServiceError as error:
+            raise ServiceError(Reason.UNAVAILABLE, error.message, indeterminate=False) from None
+
+    async def _commit(self, change: ChangeSecurity, caller: Caller) -> None:
+        if not self._plane.in_touch():
+            raise out_of_touch()
+        write = ExecuteRequest(alter_security=AlterSecurity(change=change))
+        response = await self._plane.execute(write, caller=caller)
+        with suppress(ServiceError):  # the change is committed in any case
+            await self._plane.wait_for_version(response.version)
+
+
+def _revoked_id(request: pb.RevokeTokenRequest) -> str:
+    """A leaked secret is accepted in place of the id, and must not appear in errors or logs."""
+    return token_id_of(request.token_id) or request.token_id[: len("0123456789abcdef")]
+
+
+def _altered_user(request: pb.AlterUserRequest, names: Names) -> dict[str, Any]:
+    sets = bool(request.password or request.salted_passwords)
+    return {"user": clipped(request.name), "change": "set" if sets else "delete"}
+
+
+def _acl_texts(messages: Any) -> dict[str, Any]:
+    return {"acls": listed(" ".join(str(one).split()) or "all" for one in messages)}
+
+
+def _altered_quotas(request: pb.AlterQuotasRequest, names: Names) -> dict[str, Any]:
+    return {
+        "entity": clipped(" ".join(str(request.entity).split())),
+        "quotas": listed(f"{key}={value:g}" for key, value in request.set.items()),
+        "quotas_unset": listed(request.unset),
+    }
+
+
+def _on_cluster(method: str, handler: Any, operation: Operation, details: Any = None) -> Row:
+    audit = None if details is None else Audit(details=details)
+    return Row(method, handler, operation, always(CLUSTER), audit)
+
+
+SECURITY_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["SecurityService"],
+    Row("DescribeCaller", SecurityServicer.describe_caller, Operation.NONE, always()),
+    _on_cluster("AlterUser", SecurityServicer.alter_user, Operation.ALTER, _altered_user),
+    _on_cluster(
+        "DeleteUser",
+        SecurityServicer.delete_user,
+        Operation.ALTER,
+        lambda request, _: {"user": clipped(request.name)},
+    ),
+    _on_cluster("ListUsers", SecurityServicer.list_users, Operation.DESCRIBE),
+    _on_cluster(
+        "CreateToken",
+        SecurityServicer.create_token,
+        Operation.ALTER,
+        lambda request, _: {"user": clipped(request.user), "lifetime_ms": request.lifetime_ms},
+    ),
+    _on_cluster(
+        "RevokeToken",
+        SecurityServicer.revoke_token,
+        Operation.ALTER,
+        lambda request, _: {"token_id": _revoked_id(request)},
+    ),
+    _on_cluster("ListTokens", SecurityServicer.list_tokens, Operation.DESCRIBE),
+    _on_cluster(
+        "CreateAcls",
+        SecurityServicer.create_acls,
+        Operation.ALTER,
+        lambda request, _: _acl_texts(request.acls),
+    ),
+    _on_cluster(
+        "DeleteAcls",
+        SecurityServicer.delete_acls,
+        Operation.ALTER,
+        lambda request, _: _acl_texts(request.filters),
+    ),
+    _on_cluster("ListAcls", SecurityServicer.list_acls, Operation.DESCRIBE),
+    _on_cluster("CheckAccess", SecurityServicer.check_access, Operation.DESCRIBE),
+    _on_cluster(
+        "AlterQuotas", SecurityServicer.alter_quotas, Operation.ALTER_CONFIGS, _altered_quotas
+    ),
+    _on_cluster("ListQuotas", SecurityServicer.list_quotas, Operation.DESCRIBE_CONFIGS),
+)

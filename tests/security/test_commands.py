@@ -1,0 +1,341 @@
+"""The commands for users, tokens, ACLs and quotas, and the admin methods behind them."""
+
+import io
+import json
+import logging
+import shlex
+from contextlib import redirect_stdout
+from typing import NamedTuple
+
+import pytest
+
+from millstream import (
+    Acl,
+    AclFilter,
+    Admin,
+    InvalidRequestError,
+    UnavailableError,
+    UnknownCredentialError,
+)
+from millstream._client.async_client import AsyncClient
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.security.secured import secured_cluster
+
+
+class Result(NamedTuple):
+    code: int
+    out: str
+    err: str
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    config = {"super.users": "User:root", "auto.create.topics.enable": "true"}
+    with secured_cluster(tmp_path_factory.mktemp("secrets"), config=config) as secured:
+        yield secured
+
+
+@pytest.fixture
+def admin(secured):
+    with Admin(bootstrap_servers=secured.addresses, token=secured.admin_token) as admin:
+        yield admin
+        admin.delete_acls([AclFilter()])
+
+
+@pytest.fixture
+def run(secured, admin, capsys, monkeypatch):
+    def run(line, stdin="", token=secured.admin_token):
+        monkeypatch.setenv("MILLSTREAM_BOOTSTRAP_SERVERS", secured.addresses[0])
+        monkeypatch.setenv("MILLSTREAM_TOKEN", token)
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(stdin.encode())))
+        capsys.readouterr()
+        return Result(main(shlex.split(line)), *capsys.readouterr())
+
+    yield run
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        logging.getLogger(name).setLevel(logging.NOTSET)
+
+
+def test_one_line_creates_a_token_that_can_only_write_or_only_read(run, tmp_path):
+    created = run("token create shipper --write 'logs.*' --expires 90d")
+    assert created.code == 0
+    (writer,) = created.out.splitlines()
+    assert "allow User:shipper CREATE on topic logs.*" in created.err
+    assert writer not in created.err
+    assert "warning" not in created.err
+    reader = run("token create viewer --read 'logs.*' --group 'viewer-*'").out.strip()
+    (tmp_path / "lines").write_text("hello\n")
+    produce, consume = f"produce -f {tmp_path}/lines", "consume logs.shop -o start -n 1"
+
+    assert run(f"{produce} logs.shop", token=writer).code == 0
+    assert run(f"{produce} logs.shop", token=reader).code != 0
+    assert run(consume, token=writer).code != 0
+    assert run(consume, token=reader).out == "hello\n"
+    assert run(f"{consume} -g viewer-1", token=reader).out == "hello\n"
+    assert "hello" in run("search 'logs.*' hello", token=reader).out
+    assert "User:shipper" in run("whoami", token=writer).out
+    assert "User:shipper" in run("token create thief --admin", token=writer).err
+
+
+def test_a_revoked_token_fails_and_its_secret_is_never_repeated(run):
+    """CVE-2019-12399: Kafka Connect returned secrets in a listing."""
+    token = json.loads(run("token create ops --admin --description laptop --format json").out)
+    secret = token["secret"]
+    assert len(token["addedAcls"]) == 3
+    results = [
+        run("token list ops --format yaml", token=secret),
+        run(f"token revoke {secret[:-1]}"),
+        run(f"token revoke {secret}"),
+        run(f"token revoke {secret} --yes"),
+        run(f"token revoke {token['tokenId']} --yes"),
+    ]
+    assert [one.code for one in results] == [0, 2, 1, 0, 1]
+    assert "laptop" in results[0].out
+    assert secret[-30:-1] not in str(results)
+    assert run("whoami", token=secret).code != 0
+
+
+def test_a_new_credential_warns_of_further_permissions(run):
+    run("acl allow '*' read --topic public")
+    run("acl allow old delete --topic '*'")
+    notes = run("token create old --read orders").err.partition("also apply to old")[2]
+    assert "User:* READ on topic public" in notes
+    assert "User:old DELETE on topic *" in notes
+    assert "super user" in run("token create root --read orders").err
+
+
+def test_new_acls_warn_that_they_apply_to_the_earlier_credentials(run):
+    assert "other credential" not in run("token create twice --write t").err
+    assert "1 other credential of twice" in run("token create twice --read t").err
+    assert "other credential" not in run("token create twice --read t").err
+
+
+def test_a_user_without_credentials_causes_a_warning(run, admin, secured):
+    admin.create_token("mallory")
+    for line in ("acl deny {} all --topic t", "quota set --for-user {} request_rate=1 --dry-run"):
+        misspelled = run(line.format("malory"))
+        assert misspelled.code == 0
+        assert "'malory' has no password and no token" in misspelled.err
+        assert "did you mean 'mallory'?" in misspelled.err
+        for name in ("mallory", "User:mallory", "ANONYMOUS"):
+            assert "warning" not in run(line.format(name)).err
+    assert "warning" not in run("acl allow '*' read --topic t").err
+    limiter = secured.token("limiter", ("ALTER_CONFIGS", "cluster"))
+    unchecked = run("quota set --for-user malory request_rate=1 --dry-run", token=limiter)
+    assert unchecked.code == 0
+    assert "cannot check" in unchecked.err
+
+
+@pytest.mark.parametrize(
+    ("option", "warning"),
+    [
+        ("--write logs.", "for a prefix, write 'logs.*'"),
+        ("--write 'logs..*'", "did you mean 'logs.*'?"),
+        ("--read '.*'", "did you mean '*'?"),
+        ("--group 'team-.*'", "did you mean 'team-*'?"),
+        ("--group 'team-[ab]'", "not a regular expression"),
+    ],
+)
+def test_a_kafka_prefix_or_a_regular_expression_causes_a_warning(run, option, warning):
+    assert run(f"token create a {option} --dry-run").err.count(warning) == 1
+    resource = option.replace("--write", "--topic").replace("--read", "--topic")
+    assert warning in run(f"acl deny '*' all {resource} --dry-run").err
+
+
+def test_a_saved_secret_is_private_and_survives_a_failed_command(run, admin, tmp_path):
+    path = tmp_path / "secret"
+    created = run(f"token create saved --save-to {path} --format json")
+    token = path.read_text().strip()
+    assert token not in str(created)
+    assert "User:saved" in run("whoami", token=token).out
+    assert run(f"user create saved --generate --save-to {path}")[:2] == (0, "")
+    password = path.read_text()
+    assert len(password) == 33
+    assert not path.stat().st_mode & 0o077
+    assert run(f"user create saved --generate --save-to {path}").code == 1
+    assert path.read_text() == password
+    assert run(f"user passwd saved --generate --save-to {path}").code == 0
+    assert path.read_text() != password
+    for unusable in (tmp_path, tmp_path / "missing" / "secret", "''"):
+        assert run(f"token create wasted --save-to {unusable}").code == 2
+    assert "wasted" not in [one.user for one in admin.list_tokens()]
+    assert list(tmp_path.iterdir()) == [path]
+
+
+@pytest.mark.parametrize(("mode", "warns"), [(0o644, True), (0o600, False)])
+def test_a_secret_that_is_redirected_to_a_readable_file_causes_a_warning(
+    run, tmp_path, mode, warns
+):
+    path = tmp_path / "token"
+    with path.open("w") as file, redirect_stdout(file):
+        path.chmod(mode)
+        assert ("other users can read" in run("token create redirected").err) is warns
+    assert path.read_text().startswith("mst_")
+
+
+def test_commands_warn_about_a_cluster_without_security(run):
+    with Cluster() as cluster:
+        at = f"-b {cluster.bootstrap_servers}"
+        notes = run(f"token create a --read t --dry-run {at}").err
+        checked = run(f"acl check a read --topic t {at}")
+    assert "does not check credentials" in notes
+    assert "does not enforce ACLs" in notes
+    assert checked.code == 1
+    assert "does not enforce ACLs" in checked.err
+
+
+def test_the_life_cycle_of_a_user(run, admin, tmp_path):
+    assert run("user create alice --read 'logs.*'", stdin="first secret\n")[:2] == (0, "")
+    assert "already exists" in run("user create alice --generate").err
+    assert "did you mean 'alice'?" in run("user passwd alise --generate").err
+    assert len(run("user passwd alice --generate").out.strip()) == 32
+    (tmp_path / "password").write_text("second\r\n")
+    assert run(f"user passwd alice --password-file {tmp_path}/password").code == 0
+    admin.create_token("alice")
+    assert ["alice", "yes", "1"] in [line.split() for line in run("user list").out.splitlines()]
+    assert "alice and 1 token?" in run("user delete alice").err
+    assert "ACLs remain" in run("user delete alice --yes").err
+    assert "alice" not in run("user list").out
+    with pytest.raises(UnknownCredentialError):
+        admin.delete_user("alice")
+
+
+def test_check_explains_each_decision_and_sets_the_exit_code(run):
+    run("acl allow bob read --topic 'logs.*'")
+    run("acl deny bob all --topic logs.pay")
+    run("acl deny bob read --topic logs.shop --host 10.0.0.1")
+    allowed = run("acl check bob read --topic logs.shop")
+    assert allowed.code == 0
+    assert "prefix 'logs.'" in allowed.out
+    assert "only with --host" in allowed.err
+    assert run("acl check bob read --topic logs.shop --host 10.0.0.1").code == 1
+    denied = run("acl check bob read --topic logs.shop --topic logs.pay")
+    assert denied.code == 1
+    assert "deny User:bob ALL" in denied.out
+    assert run("acl check bob read --cluster").code == 2
+    assert run("acl check bob read --topic t", token="wrong").code == 2
+
+
+def test_list_shows_what_applies_but_delete_matches_exactly(run, admin):
+    run("acl allow carol read write --topic 'logs.*' --topic orders")
+    run("acl allow '*' describe --topic '*'")
+    assert len(json.loads(run("acl list carol --topic logs.shop --format json").out)) == 3
+    assert run("acl delete carol --topic logs.shop --yes").code == 1
+    asked = run("acl delete carol write")
+    assert asked.code == 1
+    assert asked.err.count("allow User:carol WRITE") == 2
+    assert "deleted 1 ACL" in run("acl delete '*' --yes").err
+    assert "deleted 2 ACLs" in run("acl delete carol write --yes").err
+    assert [acl.operation for acl in admin.list_acls()] == ["READ", "READ"]
+
+
+def test_quotas_are_set_listed_and_removed(run):
+    run("quota set --for-user dave producer_byte_rate=1.5MB/s consumer-byte-rate=2MiB")
+    run("quota set --default-user --client-id app search_percentage=50% request_rate=10/s")
+    assert [line.split() for line in run("quota list").out.splitlines()[1:]] == [
+        ["(default)", "app", "request_rate", "10/s"],
+        ["(default)", "app", "search_percentage", "50%"],
+        ["dave", "-", "consumer_byte_rate", "2MiB/s"],
+        ["dave", "-", "producer_byte_rate", "1.5MB/s"],
+    ]
+    assert run("quota unset --for-user dave request_rate").code == 1
+    run("quota unset --for-user dave consumer_byte_rate")
+    run("quota unset --default-user --client-id app --all")
+    assert json.loads(run("quota list --format json").out) == [
+        {"user": "dave", "clientId": None, "limits": {"producer_byte_rate": 1_500_000}}
+    ]
+
+
+def test_dry_runs_change_nothing(run, admin):
+    token = admin.create_token("erin").info.token_id
+    admin.alter_user("erin", password="secret")
+    admin.create_acls([Acl("User:erin", "read", "topic", "t")])
+
+    def state():
+        return admin.list_users(), admin.list_tokens(), admin.list_acls(), admin.list_quotas()
+
+    before = state()
+    for line in (
+        "user create frank --admin",
+        "user delete erin",
+        "token create erin --write t",
+        f"token revoke {token}",
+        "acl deny erin alter --cluster",
+        "acl delete erin",
+        "quota set --for-user erin request_rate=1",
+    ):
+        assert "would" in run(f"{line} --dry-run --yes").err, line
+    assert state() == before
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("token create a --write '*.logs'", "only be at the end"),
+        ("token create a --group 'a*b'", "only be at the end"),
+        ("token create a --read 'logs.[ab]'", "matches no topic"),
+        ("token create a --read ''", "is empty"),
+        ("token create '*' --admin", "reserved"),
+        ("token create a --expires 0s", "greater than 0"),
+        ("token create a --expires 3M", "ambiguous"),
+        ("user create a", "no password"),
+        ("user create a:b --generate", "cannot log in"),
+        ("user create a --password secret", "no such option"),
+        ("acl allow a raed --topic t", "did you mean read?"),
+        ("acl deny a write --group g", "not an operation on a group"),
+        ("acl deny 'team-*' read --topic t", "cannot be a pattern"),
+        ("acl allow a read --topic t --host ''", "IP address"),
+        ("acl allow a read", "name a resource"),
+        ("acl delete --yes", "name a user"),
+        ("acl delete '' --yes", "is empty"),
+        ("acl check a read --topic 'logs.*'", "named resources"),
+        ("quota set --for-user '' request_rate=1", "--default-user"),
+        ("quota set --for-user a producer_byte_rate=1Mb/s", "1MB/s"),
+        ("quota set --for-user a producer_rate=1", "did you mean producer_byte_rate?"),
+        ("quota set request_rate=1", "--for-user"),
+        ("quota set --user a request_rate=1", "--for-user"),
+        ("user create a --save-to file", "needs --generate"),
+    ],
+)
+def test_invalid_arguments_are_explained(run, line, message):
+    """CVE-2026-44838: RabbitMQ interpreted a name as a pattern."""
+    result = run(line)
+    assert result.code == 2
+    assert message in result.err
+
+
+def test_admin_rejects_values_that_would_mean_everything_or_forever(admin):
+    for call in (
+        lambda: admin.delete_acls([AclFilter(principal="")]),
+        lambda: admin.delete_acls([AclFilter(operation="unspecified")]),
+        lambda: admin.create_token("a", lifetime_ms=0),
+    ):
+        with pytest.raises(InvalidRequestError):
+            call()
+
+
+@pytest.mark.parametrize("password", [b"hunter2\xff", "hunter2\udcff"])
+def test_an_invalid_password_is_not_quoted(admin, password):
+    with pytest.raises(InvalidRequestError) as caught:
+        admin.alter_user("a", password=password)
+    assert "hunter2" not in repr(caught.value)
+
+
+def test_a_created_token_hides_its_secret(admin):
+    token = admin.create_token("grace")
+    assert token.secret not in repr(token)
+
+
+def test_a_token_is_not_issued_again_after_a_lost_response(admin, monkeypatch):
+    call_once = AsyncClient._call_once
+
+    async def lose_response(*arguments):
+        await call_once(*arguments)
+        raise UnavailableError("the connection was lost", indeterminate=True)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(AsyncClient, "_call_once", lose_response)
+        with pytest.raises(UnavailableError):
+            admin.create_token("heidi")
+    assert [token.user for token in admin.list_tokens()].count("heidi") == 1

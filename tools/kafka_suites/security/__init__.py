@@ -1,0 +1,1 @@
+"""The suites for logins, ACLs, SCRAM credentials and quotas."""
