@@ -1,4 +1,5 @@
-// Calls a node from a web page, by the Connect protocol with JSON. `options` are those of fetch.
+// Calls a node from a web page, by the Connect protocol with JSON. `options` are those of fetch,
+// plus `token`: an API token or a JWT.
 
 const PREFIX_BYTES = 5;
 const END_OF_STREAM = 2;
@@ -55,13 +56,18 @@ export async function* stream(node, method, request, options = {}) {
   }
 }
 
-async function post(node, method, contentType, body, options) {
+async function post(node, method, contentType, body, { token, ...options }) {
+  const { protocol, hostname } = new URL(node);
+  if (token && protocol !== "https:" && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname)) {
+    throw new CallError({ code: "invalid_argument", message: `a token for ${hostname} needs https` });
+  }
+  const login = token ? { authorization: `Bearer ${token}` } : {};
   const response = await fetch(new URL(`/millstream.v1.${method}`, node), {
     // Over TLS the node needs the browser's certificate.
     credentials: node.startsWith("https:") ? "include" : "omit",
     ...options,
     method: "POST",
-    headers: { ...options.headers, "content-type": contentType },
+    headers: { ...options.headers, ...login, "content-type": contentType },
     body,
   });
   if (!response.ok) throw new CallError(await response.json());

@@ -29,6 +29,7 @@ func (p *producer) answered(r *route, response *pb.ProduceResponse) {
 		}
 		if err := resultError(result); err != nil && err.Reason != "DUPLICATE_SEQUENCE" {
 			err.Indeterminate, err.retryAfter = result.Indeterminate, duration(result.RetryAfterMs)
+			err.describeDenial("WRITE", b.queue.Topic)
 			p.attemptFailed(b, err)
 			continue
 		}

@@ -46,7 +46,7 @@ func (c *consumer) followTopics(v *view) {
 	all := map[partitionID]bool{}
 	for _, name := range c.cluster.topics {
 		topic := v.topics[name]
-		if topic == nil && (c.seen == nil || c.seen.topics[name] != nil) {
+		if topic == nil && v.denied[name] == nil && (c.seen == nil || c.seen.topics[name] != nil) {
 			c.cluster.logger.Info("millstream: waiting for a topic that does not exist", "topic", name)
 		}
 		for n := range topic.GetPartitions() {
@@ -78,9 +78,13 @@ func (c *consumer) reconcile() {
 		}
 		p := &cursor{partitionID: id}
 		c.cursors[id.TopicPartition] = p
-		if c.member == nil && c.seen == nil {
+		switch last := c.visits[id.TopicPartition]; {
+		case c.member != nil:
+		case c.seen == nil:
 			c.startAt(p, c.cluster.start)
-		} else if c.member == nil {
+		case last.dropped.known && last.topicID == id.topicID && last.restores == c.restores:
+			c.move(p, last.dropped, nil) // the topic was not deleted, only forbidden
+		default:
 			c.startAt(p, Earliest) // it is newer than the client
 		}
 	}
@@ -97,6 +101,10 @@ func (c *consumer) drop(cursors ...*cursor) {
 			p.stage = gone
 			c.detach(p)
 			delete(c.cursors, p.TopicPartition)
+			if last := c.visits[p.TopicPartition]; last.topicID == p.topicID {
+				last.dropped = p.position
+				c.visits[p.TopicPartition] = last
+			}
 		}
 	}
 }

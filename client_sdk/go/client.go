@@ -10,6 +10,7 @@
 package millstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -24,8 +25,8 @@ type Client struct {
 }
 
 // New connects to a cluster, given the addresses (host:port) of one or more brokers. It retries
-// until a broker responds, ctx is done or the request timeout expires. The client outlives ctx, so
-// call [Client.Close] to release it.
+// until a broker responds, ctx is done or the request timeout expires. It fails at once if the
+// credentials are rejected. The client outlives ctx, so call [Client.Close] to release it.
 func New(ctx context.Context, addrs []string, options ...Option) (*Client, error) {
 	settings := defaults()
 	for _, option := range options {
@@ -37,7 +38,8 @@ func New(ctx context.Context, addrs []string, options ...Option) (*Client, error
 	ctx, cancel := context.WithTimeout(ctx, settings.requestTimeout)
 	defer cancel()
 	cluster := newCluster(addrs, settings)
-	if err := cluster.await(ctx, func(v *view) bool { return v.addresses != nil }); err != nil {
+	err := cluster.await(ctx, func(v *view) bool { return v.addresses != nil || v.loginError != nil })
+	if err = cmp.Or(err, cluster.view.Load().loginError); err != nil {
 		cluster.close()
 		return nil, err
 	}

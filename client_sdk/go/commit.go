@@ -98,6 +98,12 @@ func (m *member) stepCommits(clock *alarm) {
 		if c.correlationID == 0 {
 			// Their next owner may be further by now.
 			c.offsets = slices.DeleteFunc(c.offsets, func(o offsetToCommit) bool { return o.cursor.stage == gone })
+			// One forbidden topic would fail the whole commit.
+			c.offsets = slices.DeleteFunc(c.offsets, func(o offsetToCommit) bool {
+				denial := m.excluded[o.cursor.Topic]
+				c.err = cmp.Or(c.err, denial)
+				return denial != nil
+			})
 		}
 		switch {
 		case len(c.offsets) == 0:

@@ -49,8 +49,15 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 	if conn := c.byAddress[address]; conn != nil {
 		return conn, nil
 	}
+	if err := c.checkPrivate(address); err != nil {
+		return nil, err
+	}
+	var options []grpc.DialOption
+	if len(c.logins) > 0 {
+		options = c.logins[0].interceptors(c, address)
+	}
 	// With passthrough every dial resolves the name, so a broker that moved is found at once.
-	conn, err := grpc.NewClient("passthrough:///"+address,
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
 		grpc.WithTransportCredentials(c.credentials),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
@@ -65,7 +72,7 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 		grpc.WithReadBufferSize(socketBufferBytes),
 		grpc.WithWriteBufferSize(socketBufferBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.ForceCodecV2(wireCodec{})),
-	)
+	)...)
 	if err == nil {
 		c.byAddress[address] = conn
 	}
@@ -85,6 +92,9 @@ func (c *connections) disconnectExcept(kept []string) {
 
 func (c *connections) close() {
 	c.end()
+	for _, l := range c.logins {
+		l.close()
+	}
 	c.disconnectExcept(nil)
 	c.goroutines.Wait()
 }

@@ -42,7 +42,10 @@ type consumer struct {
 	// Partitions that OnLost has to be told of.
 	lost []TopicPartition
 	// Nil without a group.
-	member *member
+	member  *member
+	denials denials
+	// When to report the denials in the view again.
+	viewDenialsAt time.Time
 	// Why Poll fails from now on.
 	failure *Error
 }
@@ -93,9 +96,10 @@ func newConsumer(client *Client) *consumer {
 		cursors: map[TopicPartition]*cursor{},
 		sources: map[string]*source{},
 		visits:  map[TopicPartition]visit{},
+		denials: denials{queued: map[string]time.Time{}},
 	}
 	if c.cluster.group != "" {
-		c.member = &member{consumer: c, polled: time.Now()}
+		c.member = &member{consumer: c, polled: time.Now(), excluded: map[string]*Error{}}
 	}
 	return c
 }
@@ -123,6 +127,7 @@ func (c *consumer) step(v *view, clock *alarm) {
 		c.followRestore(v)
 		c.followTopics(v)
 	}
+	c.reportViewDenials(v, clock)
 	if c.member != nil {
 		c.member.step(clock)
 	}

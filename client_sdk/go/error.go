@@ -30,6 +30,19 @@ type Error struct {
 	// Partition is set if Poll cannot continue in a partition until Seek changes its position.
 	Partition *TopicPartition
 
+	// The next four fields describe a PERMISSION_DENIED, and are empty for other reasons.
+
+	// Principal is the caller, such as "User:orders". It is empty if a broker denies writing or
+	// fetching a single partition, because that response has only a message.
+	Principal string
+	// Operation is the missing permission, such as "WRITE".
+	Operation string
+	// ResourceType is "topic", "group" or "cluster".
+	ResourceType string
+	// Resource is the name of the topic or group. It is a topic's id in hexadecimal if the request
+	// had only the id, and the caller may not describe the topic.
+	Resource string
+
 	retryAfter time.Duration
 	cause      error
 }
@@ -37,11 +50,33 @@ type Error struct {
 // Error returns the message and the reason.
 func (e *Error) Error() string { return fmt.Sprintf("millstream: %s (%s)", e.Message, e.Reason) }
 
-// Unwrap returns the context's error if that caused the failure.
+// Unwrap returns the error of the context or the token callback if that caused the failure.
 func (e *Error) Unwrap() error { return e.cause }
 
 // transient reports whether to try again. All requests of this client are safe to repeat.
 func (e *Error) transient() bool { return e.Retriable || e.Indeterminate }
+
+// blocksLogin reports whether the credentials were rejected or could not be sent.
+func (e *Error) blocksLogin() bool {
+	return e != nil && !e.transient() && (e.Reason == "UNAUTHENTICATED" || e.Reason == "INVALID_CONFIG")
+}
+
+// isDenial reports whether the call needs a new permission or other credentials to succeed.
+func (e *Error) isDenial() bool {
+	return e.blocksLogin() || e.Reason == "PERMISSION_DENIED" && !e.transient()
+}
+
+// describeDenial fills in what the client knows about a denial in the result for one partition.
+func (e *Error) describeDenial(operation, topic string) {
+	if e.Reason == "PERMISSION_DENIED" {
+		e.Operation, e.ResourceType, e.Resource = operation, "topic", topic
+	}
+}
+
+func (e *Error) withLoginBackoff() *Error {
+	e.retryAfter = max(e.retryAfter, loginBackoff)
+	return e
+}
 
 // orNil keeps a nil pointer from becoming an error that is not nil.
 func (e *Error) orNil() error {
@@ -113,11 +148,26 @@ func resultError(result partitionResult) *Error {
 }
 
 func callError(address string, err error) *Error {
+	if own, ok := err.(*Error); ok {
+		return own
+	}
+	e := statusError(address, err)
+	if e.Reason == "UNAUTHENTICATED" {
+		return e.withLoginBackoff()
+	}
+	return e
+}
+
+func statusError(address string, err error) *Error {
 	s := status.Convert(err)
 	for _, detail := range s.Details() {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "millstream.dev" {
 			e := newError(info.Reason, "%s", s.Message())
 			e.Indeterminate = info.Metadata["indeterminate"] == "true"
+			if e.Reason == "PERMISSION_DENIED" {
+				e.Principal, e.Operation = info.Metadata["principal"], info.Metadata["operation"]
+				e.ResourceType, e.Resource = info.Metadata["resource_type"], info.Metadata["resource"]
+			}
 			if ms, err := strconv.ParseUint(info.Metadata["retry_after_ms"], 10, 32); err == nil {
 				e.retryAfter = duration(uint32(ms))
 			}

@@ -129,17 +129,22 @@ func (c *consumer) finishPush(p *cursor) {
 		if end := done.head.TruncatedOffset; end != nil {
 			err.Message += fmt.Sprintf(" (the log diverges at offset %d)", *end)
 		}
+		err.describeDenial("READ", p.Topic)
 		c.readFailed(p, err)
 	}
 }
 
 func (c *consumer) readFailed(p *cursor, err *Error) {
-	if !err.transient() {
+	switch {
+	case err.isDenial():
+		c.report(err)
+		p.retry.denied(err)
+		c.detach(p)
+		return
+	case !err.transient():
 		c.stop(p, err)
 		return
-	}
-	// A single refusal is normal while a topic or a leader is new.
-	if p.retry.last != nil {
+	case p.retry.last != nil: // a single refusal is normal while a topic or a leader is new
 		c.cluster.warnings.log("cannot read, retrying", err, "partition", p.TopicPartition)
 	}
 	p.retry.failed(err)

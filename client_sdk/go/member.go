@@ -28,6 +28,9 @@ type member struct {
 	overdue bool
 	// Why the records of the last Poll cannot be committed.
 	loss *Error
+	// The denials of the topics that are left out of the subscription, and when to try those again.
+	excluded  map[string]*Error
+	includeAt time.Time
 
 	stream          *stream
 	joined, leaving bool
@@ -61,6 +64,10 @@ func (m *member) step(clock *alarm) {
 		m.sendLeave()
 	case clock.due(m.heartbeatAt):
 		heartbeat := &pb.Heartbeat{MemberId: m.id, MemberEpoch: m.epoch, Owned: m.owned()}
+		if len(m.excluded) > 0 && !clock.now.Before(m.includeAt) {
+			clear(m.excluded)
+			heartbeat.Topics = m.subscription()
+		}
 		m.sent[m.send(&pb.SessionRequest{Kind: &pb.SessionRequest_Heartbeat{Heartbeat: heartbeat}})] = clock.now
 		m.heartbeatAt = clock.now.Add(m.heartbeatInterval)
 		clock.due(m.heartbeatAt)
@@ -136,7 +143,7 @@ func (m *member) join() {
 		MemberId:           m.id,
 		MemberEpoch:        m.epoch,
 		ClientId:           c.clientID,
-		Topics:             c.topics,
+		Topics:             m.subscription(),
 		SessionTimeoutMs:   milliseconds(c.sessionTimeout),
 		RebalanceTimeoutMs: milliseconds(c.pollInterval),
 		Owned:              m.owned(),
@@ -198,6 +205,9 @@ func (m *member) broken(err *Error) {
 	case err.Reason == "UNKNOWN_MEMBER" || err.Reason == "FENCED_MEMBER_EPOCH":
 		m.id, m.epoch = "", 0
 		m.lose(err)
+	case err.isDenial():
+		m.denied(err)
+		return
 	case !err.transient():
 		m.away, m.failure = true, cmp.Or(m.failure, err)
 		m.lose(err)

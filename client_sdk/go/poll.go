@@ -19,6 +19,10 @@ import (
 //
 // Temporary errors are retried and logged. If a partition cannot be read any further, Poll fails
 // with [Error.Partition] set until [Client.Seek] changes the position.
+//
+// While a permission is missing or the login fails, one Poll every few seconds returns
+// PERMISSION_DENIED or UNAUTHENTICATED. Keep polling: the other calls return the records of the
+// permitted topics, and the client resumes when the permission or a valid token is back.
 func (c *Client) Poll(ctx context.Context) ([]Record, error) { return c.consumer.poll(ctx) }
 
 func (c *consumer) poll(ctx context.Context) ([]Record, error) {
@@ -44,6 +48,9 @@ func (c *consumer) poll(ctx context.Context) ([]Record, error) {
 		}
 		if err := cmp.Or(ctx.Err(), failure.orNil()); err != nil {
 			return nil, err
+		}
+		if denial := c.denials.take(); denial != nil {
+			return nil, denial
 		}
 		if len(c.ready) == 0 {
 			c.waiting = true

@@ -39,8 +39,10 @@ func (p *producer) recreate(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.displaced[name]; t != nil && err != nil {
+		own := *err
+		own.Message = restored + ": " + err.Message
 		for _, q := range t.queues {
-			p.failQueue(q, newError(err.Reason, "%s: %s", restored, err.Message))
+			p.failQueue(q, &own)
 		}
 		delete(p.displaced, name)
 		delete(p.topics, name)
@@ -72,6 +74,8 @@ func (p *producer) rebind(t *topicQueues, v *view) {
 type visit struct {
 	topicID  string
 	restores int
+	// The position when the consumer dropped the partition.
+	dropped position
 }
 
 // followRestore drops all positions: the logs may be shorter now, or hold other records.

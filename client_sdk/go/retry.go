@@ -30,6 +30,10 @@ func (r *retry) failed(err *Error) {
 	r.last = err
 }
 
+func (r *retry) denied(err *Error) {
+	r.at, r.last = time.Now().Add(max(denialPause, err.retryAfter)), err
+}
+
 // sleep reports false if the context ends before the next attempt is due.
 func (r *retry) sleep(ctx context.Context) bool {
 	select {

@@ -57,7 +57,7 @@ func (c *consumer) move(p *cursor, to position, query *pb.Position) {
 	c.detach(p)
 	p.position, p.query, p.failure, p.retry = to, query, nil, retry{}
 	if to.known {
-		c.visits[p.TopicPartition] = visit{p.topicID, c.restores}
+		c.visits[p.TopicPartition] = visit{topicID: p.topicID, restores: c.restores}
 	}
 	// Records that are to be read again are not done.
 	if !to.known || to.offset < p.processed.offset {

@@ -79,7 +79,7 @@ func (p *producer) expire(q *queue, v *view, clock *alarm) {
 		p.wake.ring() // other queues were on that stream too
 	}
 	if !v.has(q.partitionID) && p.displaced[q.Topic] == nil {
-		p.failQueue(q, newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic))
+		p.failQueue(q, cmp.Or(v.denied[q.Topic], newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic)))
 	}
 	for len(q.batches) > 0 && overdue(q.batches[0]) {
 		message := fmt.Sprintf("%v did not acknowledge the record within %v", q.TopicPartition, p.cluster.deliveryTimeout)
@@ -107,6 +107,9 @@ func (p *producer) dispatch(q *queue, to leader, clock *alarm) {
 	// What is never put on a stream is certain not to be stored.
 	if r.stream == nil || !r.stream.connected {
 		q.retry.last = cmp.Or(r.retry.last, q.retry.last)
+		if r.stream == nil && r.retry.last.blocksLogin() {
+			p.failQueue(q, r.retry.last)
+		}
 		return
 	}
 	q.leader, q.rewinding = to, false

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -29,6 +30,11 @@ type settings struct {
 	logger         *slog.Logger
 	credentials    credentials.TransportCredentials
 	requestTimeout time.Duration
+
+	// More than one login is an error.
+	logins               []*login
+	loginProblem         string
+	plaintextCredentials bool
 
 	compression                          string
 	linger, deliveryTimeout              time.Duration
@@ -71,6 +77,8 @@ func (s *settings) check(addrs []string) *Error {
 	}{
 		{len(addrs) > 0, "New needs the address of at least one broker"},
 		{utf8.ValidString(s.clientID), "WithClientID needs valid UTF-8"},
+		{s.loginProblem == "", s.loginProblem},
+		{len(s.logins) <= 1, "use only one of WithPassword, WithToken and WithTokenCallback"},
 		{s.logger != nil, "WithLogger needs a logger"},
 		{s.requestTimeout >= time.Millisecond, "WithRequestTimeout needs at least a millisecond"},
 		{knownCodec, fmt.Sprintf("WithCompression needs none, lz4, zstd, gzip or snappy, not %q", s.compression)},
@@ -93,6 +101,9 @@ func (s *settings) check(addrs []string) *Error {
 		}
 	}
 	for _, address := range addrs {
+		if strings.Contains(address, "@") {
+			return newError("INVALID_CONFIG", "an address must not contain credentials: use host:port, and WithPassword or WithToken")
+		}
 		host, port, _ := net.SplitHostPort(address)
 		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" {
 			return newError("INVALID_CONFIG", "%q is not an address of the form host:port", address)

@@ -4,12 +4,17 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
+	"strings"
 )
 
 // LoadTLS builds a configuration for [WithTLS] from PEM files. An empty caFile selects the system's
 // certificate authorities (CAs). If certFile and keyFile are empty, the client presents no
 // certificate.
 func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
+	// The other errors quote the file names, which must not reveal a key.
+	if strings.Contains(caFile+certFile+keyFile, "-----BEGIN") {
+		return nil, newError("INVALID_CONFIG", "LoadTLS needs the names of PEM files, not their contents")
+	}
 	config := new(tls.Config)
 	if caFile != "" {
 		pem, err := os.ReadFile(caFile)

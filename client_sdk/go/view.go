@@ -25,6 +25,10 @@ type view struct {
 	// Of the brokers, by node id. Nil until one has answered.
 	addresses map[uint32]string
 	topics    map[string]*pb.Topic
+	// Why the watch is down, if the credentials are the reason.
+	loginError *Error
+	// The denials for watched topics that the client may not describe, by name.
+	denied map[string]*Error
 	// Closed when there is a newer view.
 	outdated chan struct{}
 }
@@ -45,6 +49,7 @@ func (v *view) with(change *pb.WatchClusterResponse) *view {
 	if !change.Complete {
 		maps.Copy(next.addresses, v.addresses)
 		maps.Copy(next.topics, v.topics)
+		next.denied = v.denied
 	} else if change.Diverged || v.clusterID != "" && v.clusterID != next.clusterID {
 		next.restores++
 	}

@@ -34,8 +34,7 @@ func (c *cluster) keepWatching() {
 		}
 		if ctx.Err() == nil {
 			c.watchError.Store(err)
-			// A broker's limit of watches must not stop commits.
-			c.markStale(err.Reason != "THROTTLED")
+			c.markStale(err)
 			c.avoid(address)
 			if failures++; failures >= len(c.brokers()) {
 				c.bootstrapAside.Store(false)
@@ -48,13 +47,38 @@ func (c *cluster) keepWatching() {
 	}
 }
 
-func (c *cluster) markStale(stale bool) {
-	if old := c.view.Load(); old.stale != stale {
+func (c *cluster) markStale(err *Error) {
+	// A broker's limit of watches must not stop commits.
+	stale := err.Reason != "THROTTLED"
+	if !err.blocksLogin() {
+		err = nil
+	}
+	if old := c.view.Load(); old.stale != stale || old.loginError != err {
 		next := *old
-		next.stale, next.outdated = stale, make(chan struct{})
+		next.stale, next.loginError, next.outdated = stale, err, make(chan struct{})
 		c.view.Store(&next)
 		close(old.outdated)
 	}
+}
+
+// findDenials asks why topics are missing, because a watch omits the topics that the client may not
+// describe. A change of permissions restarts the watch.
+func (c *cluster) findDenials(ctx context.Context, v *view, topics []string) *Error {
+	v.denied = map[string]*Error{}
+	for _, name := range topics {
+		if v.topics[name] != nil {
+			continue
+		}
+		request := &pb.DescribeTopicsRequest{Names: []string{name}}
+		switch err := c.call(ctx, pb.MetadataService_DescribeTopics_FullMethodName, request, new(pb.DescribeTopicsResponse)); {
+		case err == nil:
+		case err.Reason == "PERMISSION_DENIED":
+			v.denied[name] = err
+		case err.Reason == "UNAUTHENTICATED":
+			return err
+		}
+	}
+	return nil
 }
 
 // watch follows the metadata of one broker until that fails.
@@ -69,7 +93,9 @@ func (c *cluster) watch(ctx context.Context, address string, request *pb.WatchCl
 		return err
 	}
 	call, err := pb.NewMetadataServiceClient(conn).WatchCluster(ctx, request)
-	if err != nil {
+	if own, ok := err.(*Error); ok {
+		return own // the token callback is the cause, not the broker
+	} else if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	for {
@@ -85,6 +111,11 @@ func (c *cluster) watch(ctx context.Context, address string, request *pb.WatchCl
 		} else if next.version < old.version {
 			// Going back would make new topics look deleted (invariant 3).
 			return errors.New("the broker's metadata is older than the client's; if the cluster was restored from a backup, create a new client")
+		}
+		if change.Complete {
+			if err := c.findDenials(ctx, next, request.Topics); err != nil {
+				return err
+			}
 		}
 		c.watchError.Store(nil)
 		c.view.Store(next)

@@ -18,7 +18,8 @@ each line of stdin with one line on stdout:
 (Base64 or null), ``headers`` ([name, Base64 or null] each), ``partition`` and ``timestamp_ms``
 (both may be missing in a send) and, when it is polled, ``offset``. A RESULT has ``partition`` and
 ``offset`` (null if not known), or ``error``. A command that fails is answered with ``error`` too:
-``{"reason": "UNKNOWN_TOPIC", "message": "…", "retriable": true}``.
+``{"reason": "UNKNOWN_TOPIC", "message": "…", "retriable": true}``. For a denial, the Go, TypeScript
+and Java drivers add ``principal``, ``operation``, ``resourceType`` and ``resource``.
 """
 
 import json

@@ -1,7 +1,15 @@
 /** The public interface. The generated code is exported as `@millstream/client/v1/*`. */
 
 export { MillstreamError, type Reason } from "./client/error.js";
-export type { ClientOptions, Logger, TlsOptions, WaitOptions } from "./client/options.js";
+export type {
+  ClientOptions,
+  CredentialOptions,
+  Logger,
+  TlsOptions,
+  TokenCallback,
+  TokenResult,
+  WaitOptions,
+} from "./client/options.js";
 export { Consumer } from "./consumer/consumer.js";
 export type { ConsumerOptions, PartitionsHook, PollOptions } from "./consumer/options.js";
 export type { ConsumerRecord, SeekTarget, TopicPartition } from "./consumer/record.js";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Consumer } from "@millstream/client";
+import { type Consumer, MillstreamError } from "@millstream/client";
 import { eventually, FakeBroker, refusal, topic } from "./fake_broker.js";
 
 const groupId = "readers";
@@ -147,3 +147,65 @@ test("throws until a seek if it may not reset", async (t) => {
   assert.equal(await consumer.seek(first, "earliest"), 0n);
   assert.equal(await polled(consumer), "abc");
 });
+
+function denial(resourceType: string, resource: string) {
+  const metadata = { principal: "User:u", operation: "READ", resource };
+  return refusal("PERMISSION_DENIED", "NEVER", { ...metadata, resource_type: resourceType });
+}
+
+test("reports a denied session with its fields, and joins again with its partitions", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId, sessionTimeoutMs: 600_000 });
+  await consumer.poll();
+  fake.onSession = ({ case: kind }) => {
+    if (kind === "commit") throw denial("group", groupId);
+  };
+  const fields = {
+    principal: "User:u",
+    operation: "READ",
+    resourceType: "group",
+    resource: groupId,
+  };
+  await assert.rejects(consumer.commit(), fields);
+  fake.onSession = () => {};
+  await assert.rejects(consumer.poll(), fields);
+  assert.deepEqual(consumer.assignment(), [first]);
+  await consumer.commit();
+  assert.equal(fake.committed, 3n);
+});
+
+test("joins without a forbidden topic, and does not commit its offsets", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId, topics: [topic, "other"], sessionTimeoutMs: 600_000 });
+  await consumer.poll();
+  let joined: string[] | undefined;
+  fake.onSession = (request) => {
+    if (request.case !== "join") return;
+    if (request.value.topics.includes(topic)) throw denial("topic", topic);
+    joined = request.value.topics;
+  };
+  fake.endSession();
+  await eventually(() => joined);
+  assert.deepEqual(joined, ["other"]);
+  await assert.rejects(consumer.commit(), { resource: topic });
+  assert.equal(fake.committed, undefined);
+});
+
+test("reports one error for the partitions of a forbidden topic", async () => {
+  const { Denials } = await import(new URL("../../dist/consumer/denials.js", import.meta.url).href);
+  const denials = new Denials({ notify() {} });
+  for (const message of "aab") denials.report(new MillstreamError("PERMISSION_DENIED", message));
+  for (const message of "ab") assert.throws(() => denials.throwNext(), { message });
+  denials.throwNext();
+});
+
+for (const options of [{}, { groupId }]) {
+  test(`resumes after its token callback has failed, with ${JSON.stringify(options)}`, async (t) => {
+    let outage = true;
+    const tokenCallback = () => (outage ? Promise.reject(new Error("outage")) : "token");
+    const consumer = (await FakeBroker.start(t)).consumer({ ...options, tokenCallback });
+    await assert.rejects(consumer.poll(), { reason: "UNAUTHENTICATED" });
+    outage = false;
+    assert.equal(await polled(consumer), "abc");
+  });
+}

@@ -33,12 +33,14 @@ function optionsOf(config: Config): object {
   };
   const options = Object.fromEntries(
     Object.entries(config)
-      .filter(([key]) => !/^(ssl|security)\./.test(key))
+      .filter(([key]) => !/^(ssl|security|token)\./.test(key))
       .map(([key, text]) => [
         key.replace(/\.(.)/g, (_, letter) => letter.toUpperCase()),
         !key.endsWith(".id") && /^(\d+|true|false)$/.test(text) ? JSON.parse(text) : text,
       ]),
   );
+  const tokenFile = config["token.file"];
+  if (tokenFile) options.tokenCallback = () => readFileSync(tokenFile, "utf8");
   if (config["security.protocol"] !== "SSL") return options;
   return { ...options, tls: { ca: pem("ca"), cert: pem("certificate"), key: pem("key") } };
 }

@@ -24,10 +24,16 @@ export async function eventually(condition: () => unknown): Promise<void> {
   while (!(await condition())) await setTimeout(5);
 }
 
-export function refusal(reason: string, retry = "NEVER"): ConnectError {
+export function refusal(
+  reason: string,
+  retry = "NEVER",
+  metadata: Record<string, string> = {},
+): ConnectError {
   const type = WireType.LengthDelimited;
   const info = new BinaryWriter().tag(1, type).string(reason).tag(2, type).string("millstream.dev");
-  info.tag(3, type).fork().tag(1, type).string("retry").tag(2, type).string(retry).join();
+  for (const [key, value] of Object.entries({ retry, ...metadata })) {
+    info.tag(3, type).fork().tag(1, type).string(key).tag(2, type).string(value).join();
+  }
   const error = new ConnectError("refused", Code.FailedPrecondition);
   error.details.push({ type: "google.rpc.ErrorInfo", value: info.finish() });
   return error;
@@ -48,6 +54,8 @@ export class FakeBroker {
   onPublish: (request: PublishRequest) => unknown = () => {};
   onSubscribe: (offset: bigint) => void = () => {};
   onWatch: () => void = () => {};
+  /** What it throws ends the session. */
+  onSession: (request: SessionRequest["kind"]) => void = () => {};
   readonly published: PublishRequest[] = [];
   /** What members said, in short. */
   readonly events: string[] = [];
@@ -144,8 +152,9 @@ export class FakeBroker {
       }),
       session: (requests) => {
         const answers = new PassThrough({ objectMode: true });
+        answers.on("error", () => {});
         this.#session = answers;
-        this.#coordinate(requests, answers).catch(() => answers.end());
+        this.#coordinate(requests, answers).catch((error) => answers.destroy(error));
         return answers;
       },
     });
@@ -170,6 +179,7 @@ export class FakeBroker {
   async #coordinate(requests: AsyncIterable<SessionRequest>, answers: PassThrough): Promise<void> {
     for await (const { correlationId, kind } of requests) {
       if (this.silent) continue;
+      this.onSession(kind);
       const answer = (event: string, name: string, value = {}) => {
         this.events.push(event);
         answers.write({ correlationId, kind: { case: name, value } });

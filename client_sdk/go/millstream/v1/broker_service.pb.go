@@ -310,7 +310,12 @@ func (x *ProducePartition) GetBatches() []*RecordBatch {
 type ProduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result for each completed pair of request and partition.
-	Results       []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	Results []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	// The quota, such as `producer_byte_rate`, because of which the broker has delayed reading the stream since its last response.
+	// No request has failed. During a long delay, the broker sends this once a second, also in responses without results.
+	ExceededQuota string `protobuf:"bytes,2,opt,name=exceeded_quota,json=exceededQuota,proto3" json:"exceeded_quota,omitempty"`
+	// Human-readable message with the user and the limit. Empty if `exceeded_quota` is empty.
+	QuotaMessage  string `protobuf:"bytes,3,opt,name=quota_message,json=quotaMessage,proto3" json:"quota_message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,6 +355,20 @@ func (x *ProduceResponse) GetResults() []*ProduceResult {
 		return x.Results
 	}
 	return nil
+}
+
+func (x *ProduceResponse) GetExceededQuota() string {
+	if x != nil {
+		return x.ExceededQuota
+	}
+	return ""
+}
+
+func (x *ProduceResponse) GetQuotaMessage() string {
+	if x != nil {
+		return x.QuotaMessage
+	}
+	return ""
 }
 
 // The result for one partition of one request.
@@ -2915,9 +2934,11 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\abatches\x18\x0f \x03(\v2\x1a.millstream.v1.RecordBatchR\abatchesB\x0f\n" +
 	"\r_leader_epochB\x12\n" +
 	"\x10_expected_offsetB\x10\n" +
-	"\x0e_fencing_token\"I\n" +
+	"\x0e_fencing_token\"\x95\x01\n" +
 	"\x0fProduceResponse\x126\n" +
-	"\aresults\x18\x01 \x03(\v2\x1c.millstream.v1.ProduceResultR\aresults\"\xde\x04\n" +
+	"\aresults\x18\x01 \x03(\v2\x1c.millstream.v1.ProduceResultR\aresults\x12%\n" +
+	"\x0eexceeded_quota\x18\x02 \x01(\tR\rexceededQuota\x12#\n" +
+	"\rquota_message\x18\x03 \x01(\tR\fquotaMessage\"\xde\x04\n" +
 	"\rProduceResult\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +

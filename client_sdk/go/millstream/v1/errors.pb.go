@@ -169,9 +169,10 @@ const (
 	ErrorReason_ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS ErrorReason = 62
 	// The list of replicas is empty, has duplicates, or names a broker that is unknown or being decommissioned; definite.
 	ErrorReason_ERROR_REASON_INVALID_REPLICA_ASSIGNMENT ErrorReason = 63
-	// The caller is not authenticated; definite. Brokers with TLS reject connections without a certificate, so this error comes from
-	// proxies in front of them.
+	// The caller has sent no credentials although they are required, or its credentials are invalid, expired or revoked; definite.
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 64
+	// The user, SCRAM credential or API token to delete does not exist; definite.
+	ErrorReason_ERROR_REASON_UNKNOWN_CREDENTIAL ErrorReason = 65
 )
 
 // Enum value maps for ErrorReason.
@@ -242,6 +243,7 @@ var (
 		62: "ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS",
 		63: "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT",
 		64: "ERROR_REASON_UNAUTHENTICATED",
+		65: "ERROR_REASON_UNKNOWN_CREDENTIAL",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                      0,
@@ -309,6 +311,7 @@ var (
 		"ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS":      62,
 		"ERROR_REASON_INVALID_REPLICA_ASSIGNMENT":       63,
 		"ERROR_REASON_UNAUTHENTICATED":                  64,
+		"ERROR_REASON_UNKNOWN_CREDENTIAL":               65,
 	}
 )
 
@@ -405,7 +408,7 @@ var File_millstream_v1_errors_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\x99\x12\n" +
+	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\xbe\x12\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERROR_REASON_INTERNAL\x10\x01\x12 \n" +
@@ -472,7 +475,8 @@ const file_millstream_v1_errors_proto_rawDesc = "" +
 	"+ERROR_REASON_ELIGIBLE_LEADERS_NOT_AVAILABLE\x10=\x12,\n" +
 	"(ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS\x10>\x12+\n" +
 	"'ERROR_REASON_INVALID_REPLICA_ASSIGNMENT\x10?\x12 \n" +
-	"\x1cERROR_REASON_UNAUTHENTICATED\x10@*{\n" +
+	"\x1cERROR_REASON_UNAUTHENTICATED\x10@\x12#\n" +
+	"\x1fERROR_REASON_UNKNOWN_CREDENTIAL\x10A*{\n" +
 	"\vRetryAdvice\x12\x1c\n" +
 	"\x18RETRY_ADVICE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12RETRY_ADVICE_NEVER\x10\x01\x12\x16\n" +

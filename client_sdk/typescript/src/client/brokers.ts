@@ -7,29 +7,30 @@ import { Connection } from "./connection.js";
 import { asError } from "./error.js";
 import { FencedBrokerWatcher } from "./fenced_broker_watcher.js";
 import { uploadMs } from "./keepalive.js";
+import { Login } from "./login.js";
 import { addressesOf, type ClientSettings } from "./options.js";
 import { isTransient } from "./retry.js";
 import { callError } from "./status.js";
 import { secureContextOf } from "./tls.js";
-import { onAbort, throwIfAborted, within } from "./waiting.js";
+import { abortable, onAbort, TIMER_MS_MAX, throwIfAborted, within } from "./waiting.js";
 
 // A broker takes 1,000 calls on a connection; more would wait behind streams that never end.
 const CALLS_MAX = 500;
-const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** In place of a node id: whichever broker answers. */
 export const ANY_BROKER = undefined;
 
-type Call<T> = (connection: Connection, options: { signal: AbortSignal }) => Promise<T>;
+type Call<T> = (
+  connection: Connection,
+  options: { signal: AbortSignal; headers?: Record<string, string> },
+) => Promise<T>;
 
 export class Brokers {
   readonly #secureContext: SecureContext | undefined;
+  readonly #login: Login | undefined;
   readonly #connections = new Set<Connection>();
   readonly #bootstrap: string[];
-  readonly #fencedBrokerWatcher = new FencedBrokerWatcher(
-    (address) => new Connection(address, this.settings, this.#secureContext, { background: true }),
-    (live) => this.#setLive(live),
-  );
+  readonly #fencedBrokerWatcher: FencedBrokerWatcher;
   // The addresses that failed since the brokers were last learnt.
   readonly #failed = new Set<string>();
   #live: string[] = [];
@@ -39,6 +40,12 @@ export class Brokers {
 
   constructor(private readonly settings: ClientSettings) {
     this.#secureContext = settings.tls && secureContextOf(settings.tls);
+    this.#login = Login.of(settings);
+    this.#fencedBrokerWatcher = new FencedBrokerWatcher(
+      (address) => new Connection(address, settings, this.#secureContext, { background: true }),
+      (live) => this.#setLive(live),
+      this.#login,
+    );
     this.#bootstrap = addressesOf(settings.bootstrapServers);
     this.#candidates = new Set(this.#bootstrap);
   }
@@ -69,7 +76,7 @@ export class Brokers {
       const timeoutMs = this.settings.requestTimeoutMs + uploadMs(connection.recordBytes);
       return within(Math.min(timeoutMs, TIMER_MS_MAX), late, outer.signal, async (limit) => {
         try {
-          return await call(connection, { signal: limit });
+          return await call(connection, { ...outer, signal: limit });
         } catch (caught) {
           if (!limit.aborted || outer.signal.aborted) throw caught;
           this.#drop(connection);
@@ -84,14 +91,20 @@ export class Brokers {
   /** One attempt of a call without a time limit. What `call` leaves open is cancelled. */
   async stream<T>(nodeId: number | undefined, signal: AbortSignal, call: Call<T>): Promise<T> {
     throwIfAborted(signal);
+    const login = this.#login;
+    const grant = login && (await abortable(login.grant(), signal));
+    throwIfAborted(signal);
     const [first = ""] = this.#candidates;
     const address = this.#byId.get(nodeId) ?? first;
+    login?.checkPrivate(address);
     const connection = this.#connect(address);
     const cancel = new AbortController();
     const unlink = onAbort(signal, () => cancel.abort());
     connection.calls.add(cancel);
     try {
-      return await call(connection, { signal: cancel.signal });
+      const result = await call(connection, { signal: cancel.signal, headers: grant?.headers });
+      if (grant) grant.unproven = false;
+      return result;
     } catch (caught) {
       const cause = signal.reason ?? cancel.signal.reason ?? caught;
       const error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
@@ -99,7 +112,7 @@ export class Brokers {
       // Until the next look-up others forward its calls: they learn of a new leader before we do.
       if (error.reason === "UNAVAILABLE" || error.reason === "TIMED_OUT") this.#byId.delete(nodeId);
       throwIfAborted(signal);
-      throw error;
+      throw login && grant ? login.failed(grant, error) : error;
     } finally {
       connection.calls.delete(cancel);
       unlink();
@@ -108,6 +121,7 @@ export class Brokers {
   }
 
   close(): void {
+    this.#login?.close();
     this.#fencedBrokerWatcher.close();
     for (const connection of this.#connections) this.#drop(connection);
   }

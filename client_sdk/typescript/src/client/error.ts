@@ -11,6 +11,10 @@ interface Traits {
   indeterminate?: boolean;
   retryAfterMs?: number;
   cause?: unknown;
+  principal?: string;
+  operation?: string;
+  resourceType?: string;
+  resource?: string;
 }
 
 /** The error that producers and consumers throw for every failure. */
@@ -24,6 +28,17 @@ export class MillstreamError extends Error {
   readonly indeterminate: boolean;
   /** The delay that the server requests before a retry, or 0 if it requests none. */
   readonly retryAfterMs: number;
+  /** For `PERMISSION_DENIED`: the caller, such as `User:orders`. */
+  declare readonly principal?: string;
+  /** For `PERMISSION_DENIED`: the missing permission, such as `WRITE`. */
+  declare readonly operation?: string;
+  /** For `PERMISSION_DENIED`: `topic`, `group` or `cluster`. */
+  declare readonly resourceType?: string;
+  /**
+   * For `PERMISSION_DENIED`: the name of the topic or group. It is a topic's id in hexadecimal if
+   * the request had only the id, and the caller may not describe the topic.
+   */
+  declare readonly resource?: string;
 
   constructor(reason: Reason, message: string, traits: Traits = {}) {
     super(message, traits.cause === undefined ? {} : { cause: traits.cause });
@@ -31,12 +46,20 @@ export class MillstreamError extends Error {
     this.retriable = traits.retriable ?? false;
     this.indeterminate = traits.indeterminate ?? false;
     this.retryAfterMs = traits.retryAfterMs ?? 0;
+    if (reason !== "PERMISSION_DENIED") return;
+    this.principal = traits.principal;
+    this.operation = traits.operation;
+    this.resourceType = traits.resourceType;
+    this.resource = traits.resource;
   }
 
   /** Includes the message, which `JSON.stringify` omits for other errors. */
   toJSON() {
     const { reason, message, retriable, indeterminate } = this;
-    return { reason, message, retriable, indeterminate };
+    const { principal, operation, resourceType, resource } = this;
+    const denial = { principal, operation, resourceType, resource };
+    const json = { reason, message, retriable, indeterminate };
+    return { ...json, ...(reason === "PERMISSION_DENIED" ? denial : {}) };
   }
 }
 

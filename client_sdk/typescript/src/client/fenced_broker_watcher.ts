@@ -7,8 +7,11 @@
  */
 
 import { setTimeout } from "node:timers/promises";
+import { ConnectError } from "@connectrpc/connect";
 import { NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import type { Connection } from "./connection.js";
+import type { Grant, Login } from "./login.js";
+import { callError } from "./status.js";
 
 const COUNT = 2;
 const BACKOFF_MS = 1_000;
@@ -21,6 +24,7 @@ export class FencedBrokerWatcher {
   constructor(
     private readonly connect: (address: string) => Connection,
     private readonly onFenced: (live: Map<number | undefined, string>) => void,
+    private readonly login: Login | undefined,
   ) {}
 
   /** Updates the addresses of the live brokers, by node id. */
@@ -45,16 +49,25 @@ export class FencedBrokerWatcher {
     const call = new AbortController();
     connection.calls.add(call);
     this.#watches.set(connection.address, connection);
+    let grant: Grant | undefined;
     try {
-      for await (const { nodes } of connection.metadata.watchCluster({}, { signal: call.signal })) {
+      this.login?.checkPrivate(connection.address);
+      grant = await this.login?.grant();
+      const options = { signal: call.signal, headers: grant?.headers };
+      for await (const { nodes } of connection.metadata.watchCluster({}, options)) {
+        if (grant) grant.unproven = false;
         const live = new Map(this.#live);
         for (const node of nodes) {
           if (node.fenced && node.roles.includes(NodeRole.BROKER)) live.delete(node.nodeId);
         }
         if (live.size < this.#live.size) this.onFenced(live);
       }
-    } catch {
-      // The watch moves to another broker. The client's other calls report the error.
+    } catch (caught) {
+      // The watch moves to another broker. The client's other calls report the error. An idle
+      // client makes no other calls, and would keep sending a rejected token.
+      if (grant && caught instanceof ConnectError) {
+        this.login?.failed(grant, callError(caught, connection.address));
+      }
     }
     connection.close();
     await setTimeout(BACKOFF_MS, undefined, { ref: false });

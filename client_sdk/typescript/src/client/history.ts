@@ -41,6 +41,7 @@ export class History {
       });
     } catch (caught) {
       const error = asError(caught);
+      if (error.reason === "UNAUTHENTICATED") throw error;
       // A broker that denies the watch, for example at its limit, must not stop the client.
       if (isTransient(error) && error.reason !== "THROTTLED") throw error;
     }

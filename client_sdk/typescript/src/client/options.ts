@@ -1,6 +1,6 @@
 /** The options of all clients. */
 
-import { checked, integer, isPlainObject, type Rules, SIGNAL } from "./validation.js";
+import { checked, integer, isPlainObject, type Rules, SIGNAL, TEXT } from "./validation.js";
 
 /** The destination for warnings. `console` and most logging libraries satisfy this interface. */
 export interface Logger {
@@ -17,8 +17,32 @@ export interface TlsOptions {
   key?: string | Buffer;
 }
 
+/** A bearer token, with its expiry if that is known. */
+export type TokenResult = string | { token: string; expiresAt?: Date };
+
+/**
+ * Returns a token. The signal is aborted after `requestTimeoutMs`, or when the client closes. If
+ * the callback throws, the client reports only the error's name and code, because the message may
+ * quote a secret.
+ */
+export type TokenCallback = (call: { signal: AbortSignal }) => TokenResult | Promise<TokenResult>;
+
+/** The credentials of a client. Set a password, a token or a callback, but only one of them. */
+export interface CredentialOptions {
+  /** The user that `password` belongs to. */
+  username?: string;
+  /** The password of `username`. */
+  password?: string;
+  /** An API token or a JWT. */
+  token?: string;
+  /** Called for the first token, after 80% of a token's lifetime, and if a token is rejected. */
+  tokenCallback?: TokenCallback;
+  /** Allows credentials without TLS to addresses other than loopback. Default: false. */
+  plaintextCredentialsAllow?: boolean;
+}
+
 /** The options for connecting to the cluster. */
-export interface ClientOptions {
+export interface ClientOptions extends CredentialOptions {
   /** Broker addresses (`host:port`), as an array or comma-separated. Default: `127.0.0.1:9092`. */
   bootstrapServers?: string | readonly string[];
   /** Enables TLS. Default: plaintext. */
@@ -39,7 +63,8 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
-export type ClientSettings = ClientOptions & Required<Omit<ClientOptions, "tls">>;
+export type ClientSettings = ClientOptions &
+  Required<Omit<ClientOptions, "tls" | keyof CredentialOptions>>;
 
 export const CLIENT_DEFAULTS: ClientSettings = {
   bootstrapServers: "127.0.0.1:9092",
@@ -49,12 +74,21 @@ export const CLIENT_DEFAULTS: ClientSettings = {
   logger: console,
 };
 
+// A node accepts 16 KiB of headers, and the other headers need space too.
+const TOKEN_BYTES_MAX = 15 * 1024;
+export const TOKEN_RULE = "a string of at most 15 KiB of printable ASCII characters without spaces";
+
 export const CLIENT_RULES: Rules<ClientOptions> = {
   bootstrapServers: [
     'one or more addresses such as "127.0.0.1:9092"',
     (value) => addressesOf(value).every(isAddress),
   ],
   tls: ["an object such as { ca, cert, key }", isPlainObject],
+  username: ["a name without a colon", (value) => TEXT[1](value) && !String(value).includes(":")],
+  password: TEXT,
+  token: [TOKEN_RULE, isToken],
+  tokenCallback: ["a function", (value) => typeof value === "function"],
+  plaintextCredentialsAllow: ["true or false", (value) => typeof value === "boolean"],
   requestTimeoutMs: integer(1),
   keepaliveTimeMs: integer(5_000),
   keepaliveTimeoutMs: integer(100),
@@ -65,6 +99,10 @@ export function addressesOf(servers: unknown): string[] {
   return String(servers)
     .split(",")
     .map((one) => one.trim());
+}
+
+export function isToken(value: unknown): value is string {
+  return typeof value === "string" && value.length <= TOKEN_BYTES_MAX && /^[!-~]+$/.test(value);
 }
 
 function isAddress(text: string): boolean {

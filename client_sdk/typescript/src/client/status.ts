@@ -40,6 +40,10 @@ export function callError(status: ConnectError, address: string): MillstreamErro
       retriable: advisesRetry(metadata.get("retry")),
       indeterminate: metadata.get("indeterminate") === "true",
       retryAfterMs: Number(metadata.get("retry_after_ms")) || 0,
+      principal: metadata.get("principal"),
+      operation: metadata.get("operation"),
+      resourceType: metadata.get("resource_type"),
+      resource: metadata.get("resource"),
     });
   }
   // A broker that wants TLS, or a certificate, hangs up without a word.

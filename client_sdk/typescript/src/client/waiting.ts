@@ -4,6 +4,9 @@ import { MillstreamError } from "./error.js";
 
 type Signal = AbortSignal | undefined;
 
+/** The longest delay of Node's timers. */
+export const TIMER_MS_MAX = 2 ** 31 - 1;
+
 // One listener per signal: thousands of sends may share it, and Node warns at eleven.
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
 

@@ -3,6 +3,7 @@
 import type { Cluster } from "../client/cluster.js";
 import type { MillstreamError } from "../client/error.js";
 import { Condition } from "../client/waiting.js";
+import { Denials } from "./denials.js";
 import type { ConsumerSettings } from "./options.js";
 import { Reader, type ReaderOwner, type Visit } from "./reader.js";
 import {
@@ -17,6 +18,7 @@ import {
 export class Assignment implements ReaderOwner {
   readonly changed = new Condition();
   readonly doubted = new Condition();
+  readonly denials = new Denials(this.changed);
   readonly visits = new Map<string, Visit>();
   /** Owned, but the application has not been told. */
   readonly fresh = new Set<Reader>();

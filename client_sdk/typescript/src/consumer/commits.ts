@@ -16,6 +16,8 @@ interface Commit {
   refusal?: MillstreamError;
   /** True if an attempt was left without an answer. */
   unsure: boolean;
+  /** The member's denial when the commit began. A grant may have followed, so it is ignored. */
+  oldDenial: MillstreamError | undefined;
 }
 
 export class Commits {
@@ -30,7 +32,7 @@ export class Commits {
   /** Commits the positions that these readers have now. */
   add(readers: Reader[], mark: "delivered" | "processed"): Promise<void> {
     const { settings, cluster } = this.assignment;
-    const commit: Commit = { positions: new Map(), unsure: false };
+    const commit: Commit = { positions: new Map(), unsure: false, oldDenial: this.member().denial };
     for (const reader of readers) if (reader[mark]) commit.positions.set(reader, reader[mark]);
     const earlier = this.settled;
     const late = "the commit did not complete within defaultApiTimeoutMs";
@@ -87,7 +89,11 @@ export class Commits {
 
   /** Drops what need not or must not be sent; true if something is left. */
   #prune(commit: Commit): boolean {
+    const { denial, excluded } = this.member();
+    const newDenial = denial === commit.oldDenial ? undefined : denial;
     for (const [reader, { offset }] of commit.positions) {
+      // One forbidden topic would fail the whole commit.
+      const refusal = excluded.get(reader.id.topic) ?? newDenial;
       // After a seek back there is nothing to store: only a reset moves a group back (invariant 29).
       if (offset <= (reader.committed ?? -1n)) {
         commit.positions.delete(reader);
@@ -97,6 +103,9 @@ export class Commits {
           "UNKNOWN_MEMBER",
           `${nameOf(reader.id)} was lost before the commit, so its records may be read again`,
         );
+      } else if (refusal) {
+        commit.positions.delete(reader);
+        commit.refusal ??= refusal;
       }
     }
     return commit.positions.size > 0;

@@ -23,6 +23,10 @@ const TURN_MS = 10;
  * A record counts as processed when the application requests more records. Automatic commits
  * include only processed records, so the last record is redelivered if a loop exits with `break` or
  * an exception.
+ *
+ * While a permission is missing or the login fails, one poll or loop every few seconds throws
+ * `PERMISSION_DENIED` or `UNAUTHENTICATED`. Catch the error and continue: the consumer reads the
+ * permitted topics, and resumes when the permission or a valid token is back.
  */
 export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #closing = new AbortController();
@@ -96,8 +100,12 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       );
     }
     throwIfAborted(signal);
-    if (!this.#group && !this.#topics.complete)
-      await this.#until(() => this.#topics.complete, signal);
+    if (!this.#group && !this.#topics.complete) {
+      await this.#until(() => {
+        this.#assignment.denials.throwNext();
+        return this.#topics.complete;
+      }, signal);
+    }
     const reader = this.#assignment.find(partition);
     reader?.seek(to);
     return this.#until(() => {
@@ -107,7 +115,8 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
           `${nameOf(partition)} is not assigned to this consumer`,
         );
       }
-      if (reader.failure) throw reader.failure;
+      const failure = reader.failure ?? reader.denial;
+      if (failure) throw failure;
       return reader.delivered?.offset;
     }, signal);
   }
@@ -166,6 +175,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
         this.#group?.tick();
         if (this.#handover.advance()) {
           this.#checkUsable();
+          this.#assignment.denials.throwNext();
           // Nothing may wait or throw once records are taken, or they would be skipped.
           const records = this.#assignment.take(max);
           if (records.length) return records;

@@ -8,19 +8,27 @@ import type {
   OffsetCommitResult,
 } from "../gen/millstream/v1/group_coordinator_service_pb.js";
 import type { Assignment } from "./assignment.js";
+import { DENIAL_PAUSE_MS, isDenial } from "./denials.js";
 import type { Position } from "./offsets.js";
 import type { PartitionId } from "./record.js";
 import { type Answer, SessionStream } from "./session_stream.js";
 
 // Leaving only saves the others a wait for the session's end, so it is not worth much time.
 const LEAVE_MS = 3_000;
+// How long a forbidden topic stays out of the subscription.
+const EXCLUSION_MS = 5_000;
 
 export class Member {
+  /** Why the last session was denied, until a join succeeds. */
+  denial: MillstreamError | undefined;
+  /** The denials of the topics that are left out of the subscription. */
+  readonly excluded = new Map<string, MillstreamError>();
   readonly #gone = new AbortController();
   #stream = new SessionStream();
   #joined = false;
   #leaving: Promise<void> | undefined;
   #identity = { memberId: "", memberEpoch: 0 };
+  #includeAtMs = 0;
   #failures = 0;
   #sessionTimeoutMs: number;
   #heartbeatIntervalMs = 0;
@@ -55,7 +63,10 @@ export class Member {
       this.#joined &&
       (nowMs >= this.#heartbeatAtMs || this.#reportedVersion !== this.assignment.version)
     ) {
-      this.#stream.send({ case: "heartbeat", value: this.#report() }, () => this.#renew());
+      const include = this.excluded.size > 0 && nowMs >= this.#includeAtMs;
+      if (include) this.excluded.clear();
+      const value = { ...this.#report(), topics: include ? this.#subscription() : [] };
+      this.#stream.send({ case: "heartbeat", value }, () => this.#renew());
     }
   }
 
@@ -106,6 +117,10 @@ export class Member {
     while (!this.#gone.signal.aborted && !cluster.closed.aborted) {
       const error = await this.#attend();
       changed.notify();
+      if (isDenial(error) && !this.left) {
+        await this.#denied(error);
+        continue;
+      }
       const fenced = error.reason === "UNKNOWN_MEMBER" || error.reason === "FENCED_MEMBER_EPOCH";
       if (fenced || !isTransient(error)) {
         this.#identity = { memberId: "", memberEpoch: 0 };
@@ -117,6 +132,28 @@ export class Member {
       }
       await pause(backoffMs(this.#failures++, error), this.#gone.signal);
     }
+  }
+
+  /**
+   * Waits until the next join is due. The member keeps its id, and its partitions until the lease
+   * expires. If only one of its topics is forbidden, it joins at once without that topic.
+   */
+  async #denied(error: MillstreamError): Promise<void> {
+    this.assignment.denials.report(error);
+    const topics = this.#subscription();
+    const topic = topics.find((name) => error.resourceType === "topic" && name === error.resource);
+    if (topic && topics.length > 1) {
+      this.excluded.set(topic, error);
+      this.#includeAtMs = performance.now() + EXCLUSION_MS;
+      return;
+    }
+    this.excluded.clear();
+    this.denial = error;
+    await pause(DENIAL_PAUSE_MS, this.#gone.signal);
+  }
+
+  #subscription(): string[] {
+    return this.assignment.settings.topics.filter((name) => !this.excluded.has(name));
   }
 
   /** Runs one session stream, and returns why it ended. */
@@ -133,15 +170,14 @@ export class Member {
   }
 
   #join(): void {
-    const { groupId, clientId, topics, sessionTimeoutMs, maxPollIntervalMs } =
-      this.assignment.settings;
+    const { groupId, clientId, sessionTimeoutMs, maxPollIntervalMs } = this.assignment.settings;
     this.#stream = new SessionStream();
     this.#joined = false;
     this.#unansweredMs = [];
     const value = {
       groupId,
       clientId,
-      topics,
+      topics: this.#subscription(),
       sessionTimeoutMs,
       rebalanceTimeoutMs: maxPollIntervalMs,
       ...this.#report(),
@@ -160,6 +196,7 @@ export class Member {
     );
     this.#joined = true;
     this.#failures = 0;
+    this.denial = undefined;
     this.#renew();
     this.assignment.changed.notify();
   }

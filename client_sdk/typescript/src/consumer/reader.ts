@@ -6,6 +6,7 @@ import { RESTORED } from "../client/history.js";
 import { isTransient, retry } from "../client/retry.js";
 import { Condition, pause, throwIfAborted } from "../client/waiting.js";
 import type { SubscribedGap } from "../gen/millstream/v1/broker_service_pb.js";
+import { DENIAL_PAUSE_MS, type Denials, isDenial } from "./denials.js";
 import { fetchCommitted, listOffset, type Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
 import { ConsumerRecord, nameOf, type PartitionId, type SeekTarget, sameTopic } from "./record.js";
@@ -31,6 +32,7 @@ export interface ReaderOwner {
   readonly shareBytes: number;
   /** Notified when a topic seems to be gone. */
   readonly doubted: Condition;
+  readonly denials: Denials;
   /** By the name of the partition. Outlives readers. */
   readonly visits: Map<string, Visit>;
 }
@@ -43,6 +45,8 @@ export class Reader {
   committed: bigint | undefined;
   /** To be thrown by the next poll. */
   failure: MillstreamError | undefined;
+  /** The last denial since the last seek. A seek that waits for its offset throws it. */
+  denial: MillstreamError | undefined;
   stopped = false;
   readonly #taken = new Condition();
   #buffer = new RecordBuffer();
@@ -66,6 +70,7 @@ export class Reader {
   seek(target: SeekTarget | undefined): void {
     this.#buffer = new RecordBuffer();
     this.failure = undefined;
+    this.denial = undefined;
     this.#moveTo(target);
     this.#restart();
   }
@@ -152,6 +157,13 @@ export class Reader {
       } catch (caught) {
         if (signal.aborted) return;
         const error = asError(caught);
+        if (isDenial(error)) {
+          this.denial = error;
+          this.owner.denials.report(error);
+          this.owner.changed.notify();
+          await pause(DENIAL_PAUSE_MS, signal);
+          continue;
+        }
         this.failure = new MillstreamError(
           error.reason,
           `${nameOf(this.id)}: ${error.message}`,
@@ -177,7 +189,7 @@ export class Reader {
       await this.#subscribe(offset, signal);
     } catch (caught) {
       const error = asError(caught);
-      if (isTransient(error)) throw error;
+      if (isTransient(error) || isDenial(error)) throw error;
       // The records before the failure come first, and a reset must not commit past them.
       await changed.until(() => !this.#buffer.bytes && this.processed === this.delivered, signal);
       const policy = settings.autoOffsetReset;

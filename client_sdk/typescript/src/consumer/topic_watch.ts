@@ -6,6 +6,7 @@ import { backoffMs, isTransient } from "../client/retry.js";
 import { pause } from "../client/waiting.js";
 import type { Topic } from "../gen/millstream/v1/metadata_service_pb.js";
 import type { Assignment } from "./assignment.js";
+import { DENIAL_PAUSE_MS, isDenial } from "./denials.js";
 import { type PartitionId, sameTopic } from "./record.js";
 
 export class TopicWatch {
@@ -38,6 +39,13 @@ export class TopicWatch {
       } catch (caught) {
         if (signal.aborted) return;
         const error = asError(caught);
+        if (isDenial(error)) {
+          // The topic may still exist, so its readers keep their positions until a grant.
+          // A member learns of denials from its coordinator.
+          if (!assignment.settings.groupId) assignment.denials.report(error);
+          await pause(DENIAL_PAUSE_MS, signal);
+          continue;
+        }
         if (!isTransient(error)) return assignment.fail(error);
         const missing = error.reason === "UNKNOWN_TOPIC";
         if (missing) this.#update(name, undefined);

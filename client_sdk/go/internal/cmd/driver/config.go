@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -29,9 +30,18 @@ var times = map[string]func(time.Duration) millstream.Option{
 
 var texts = map[string]func(string) millstream.Option{
 	"client.id":         millstream.WithClientID,
+	"token":             millstream.WithToken,
+	"token.file":        withTokenFile,
 	"group.id":          millstream.WithGroup,
 	"compression.type":  millstream.WithCompression,
 	"auto.offset.reset": func(start string) millstream.Option { return millstream.WithStart(millstream.Start(start)) },
+}
+
+func withTokenFile(path string) millstream.Option {
+	return millstream.WithTokenCallback(func(context.Context) (string, time.Time, error) {
+		token, err := os.ReadFile(path)
+		return string(token), time.Time{}, err
+	})
 }
 
 // connect turns Kafka's keys into options.
@@ -43,6 +53,9 @@ func connect(ctx context.Context, config map[string]string, options ...millstrea
 	addrs := strings.Split(take("bootstrap.servers"), ",")
 	if take("enable.auto.commit") == "false" {
 		config["auto.commit.interval.ms"] = "0"
+	}
+	if user := take("username"); user != "" {
+		options = append(options, millstream.WithPassword(user, take("password")))
 	}
 	if take("security.protocol") == "SSL" {
 		loaded, err := millstream.LoadTLS(take("ssl.ca.location"), take("ssl.certificate.location"), take("ssl.key.location"))

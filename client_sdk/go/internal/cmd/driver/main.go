@@ -73,7 +73,10 @@ func failure(err error) object {
 	if !errors.As(err, &e) {
 		log.Fatal(err)
 	}
-	return object{"error": object{"reason": e.Reason, "message": e.Message, "retriable": e.Retriable}}
+	return object{"error": object{
+		"reason": e.Reason, "message": e.Message, "retriable": e.Retriable,
+		"principal": e.Principal, "operation": e.Operation, "resourceType": e.ResourceType, "resource": e.Resource,
+	}}
 }
 
 func (d *driver) run(ctx context.Context, c command) (_ object, err error) {

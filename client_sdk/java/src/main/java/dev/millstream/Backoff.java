@@ -31,6 +31,11 @@ final class Backoff {
     }
   }
 
+  void denied(MillstreamException error) {
+    failed(error);
+    retryAtMs = Math.max(retryAtMs, EventLoop.nowMs() + Denials.PAUSE_MS);
+  }
+
   void reset() {
     failures = 0;
     retryAtMs = 0;

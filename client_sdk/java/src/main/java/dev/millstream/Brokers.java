@@ -103,8 +103,18 @@ final class Brokers {
     if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
       channel.resetConnectBackoff(); // gRPC's own pauses grow to two minutes
     }
+    Login.Attempt attempt = config.login.attempt(address);
+    options = options.withCallCredentials(attempt);
+    Call.Callback<A> answered =
+        answer -> {
+          if (attempt != null) {
+            attempt.accepted();
+          }
+          onAnswer.accept(answer);
+        };
     Call.Callback<MillstreamException> failed =
-        error -> {
+        cause -> {
+          MillstreamException error = attempt == null ? cause : attempt.failed(cause);
           if (error.is("TIMED_OUT")) {
             timedOutAtMs.put(address, EventLoop.nowMs());
           }
@@ -114,7 +124,7 @@ final class Brokers {
           onFailure.accept(error);
         };
     var call =
-        new Call<>(address, channel.newCall(method, options), method.getType(), onAnswer, failed);
+        new Call<>(address, channel.newCall(method, options), method.getType(), answered, failed);
     call.start(request);
     return call;
   }
@@ -124,8 +134,13 @@ final class Brokers {
   }
 
   private ManagedChannel connect(String address) {
-    return NettyChannelBuilder.forTarget(
-            "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), config.credentials)
+    var builder =
+        NettyChannelBuilder.forTarget(
+            "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), config.credentials);
+    if (config.login.needsLoopback()) {
+      builder.proxyDetector(target -> null); // a proxy would receive the credentials in plaintext
+    }
+    return builder
         .userAgent(config.clientId)
         .disableRetry()
         .maxInboundMessageSize(MESSAGE_BYTES_MAX)

@@ -5,6 +5,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Properties;
+import java.util.concurrent.Callable;
 import java.util.stream.Collectors;
 
 /**
@@ -14,6 +15,7 @@ import java.util.stream.Collectors;
  */
 public abstract class ClientBuilder<B> {
   final Map<String, String> keys = new HashMap<>();
+  Callable<Token> tokenCallback;
 
   ClientBuilder() {}
 
@@ -24,13 +26,35 @@ public abstract class ClientBuilder<B> {
     return set("bootstrap.servers", addresses);
   }
 
+  /** Authenticates with a user name and password. */
+  public B password(String username, String password) {
+    set("username", username);
+    return set("password", password);
+  }
+
+  /** Authenticates with an API token or a JWT. */
+  public B token(String token) {
+    return set("token", token);
+  }
+
+  /**
+   * Authenticates with the tokens that a callback returns. The client renews a token after 80% of
+   * its lifetime, and requests another one if a broker rejects it. The callback runs on its own
+   * thread, which is interrupted after {@code request.timeout.ms}. If it throws, the client reports
+   * only the class and location of the exception, because the message may quote a secret.
+   */
+  public B tokenCallback(Callable<Token> callback) {
+    tokenCallback = Objects.requireNonNull(callback);
+    return self();
+  }
+
   /** Sets one setting to a string, number, boolean or list. */
   public B set(String key, Object value) {
     String text =
         value instanceof Collection<?> list
             ? list.stream().map(String::valueOf).collect(Collectors.joining(","))
             : Objects.requireNonNull(value, key).toString();
-    keys.put(key, text.strip());
+    keys.put(key, key.equals("password") ? text : text.strip());
     return self();
   }
 

@@ -18,10 +18,14 @@ class ClientConfig {
   final int keepaliveTimeMs;
   final int keepaliveTimeoutMs;
   final ChannelCredentials credentials;
+  final Login login;
 
   ClientConfig(ConfigKeys keys) {
-    bootstrapServers =
-        List.of(keys.text("bootstrap.servers", "127.0.0.1:9092").split("\\s*,\\s*", -1));
+    String servers = keys.text("bootstrap.servers", "127.0.0.1:9092");
+    if (servers.contains("@")) {
+      throw ConfigKeys.invalid("bootstrap.servers must list host:port, without credentials");
+    }
+    bootstrapServers = List.of(servers.split("\\s*,\\s*", -1));
     for (String address : bootstrapServers) {
       if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")
           || Integer.parseInt(address.substring(address.lastIndexOf(':') + 1)) > 65_535) {
@@ -36,6 +40,7 @@ class ClientConfig {
     keepaliveTimeMs = keys.number("keepalive.time.ms", 10_000, 10_000);
     keepaliveTimeoutMs = keys.number("keepalive.timeout.ms", 30_000, 100);
     credentials = credentials(keys);
+    login = new Login(keys, credentials instanceof TlsChannelCredentials, requestTimeoutMs);
   }
 
   private static ChannelCredentials credentials(ConfigKeys keys) {
@@ -47,6 +52,10 @@ class ClientConfig {
         throw ConfigKeys.invalid("the ssl.* settings need security.protocol=SSL");
       }
       return InsecureChannelCredentials.create();
+    }
+    // The other errors quote the file names, which must not reveal a key.
+    if ((authorities + certificate + key).contains("-----BEGIN")) {
+      throw ConfigKeys.invalid("the ssl.* settings need the names of files, not their contents");
     }
     if (certificate.isEmpty() != key.isEmpty()) {
       throw ConfigKeys.invalid("set both ssl.certificate.location and ssl.key.location");

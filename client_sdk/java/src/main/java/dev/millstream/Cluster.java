@@ -1,6 +1,7 @@
 package dev.millstream;
 
 import com.google.protobuf.ByteString;
+import dev.millstream.v1.DescribeTopicsRequest;
 import dev.millstream.v1.MetadataServiceGrpc;
 import dev.millstream.v1.Node;
 import dev.millstream.v1.NodeRole;
@@ -11,6 +12,7 @@ import dev.millstream.v1.WatchClusterResponse;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
@@ -28,6 +30,8 @@ final class Cluster {
   private final Set<String> watched = new HashSet<>();
   private final Map<String, Topic> topics = new HashMap<>();
   private final Map<Integer, String> addresses = new HashMap<>();
+  // The denials for watched topics that the client may not describe, by name.
+  private Map<String, MillstreamException> denials = new HashMap<>();
   private Call<?, ?> watch;
   private long openedAtMs;
   private boolean answered;
@@ -68,9 +72,20 @@ final class Cluster {
     return backoff.lastError != null && !backoff.lastError.is("THROTTLED");
   }
 
-  /** Why the watch is down, if a retry is not likely to help; else null. */
+  /** Why the watch is down or omits a topic, if a retry is not likely to help; else null. */
   MillstreamException refusal() {
-    return backoff.lastError != null && backoff.lastError.isFinal() ? backoff.lastError : null;
+    if (backoff.lastError != null && backoff.lastError.isFinal()) {
+      return backoff.lastError;
+    }
+    return denials.isEmpty() ? null : denials.values().iterator().next();
+  }
+
+  /** Returns the denial that keeps the watch down, or else optionally those of the topics. */
+  Collection<MillstreamException> denials(boolean ofTopics) {
+    if (backoff.lastError != null && backoff.lastError.isDenial()) {
+      return List.of(backoff.lastError);
+    }
+    return ofTopics ? denials.values() : List.of();
   }
 
   /** The leader. Without one any broker, which forwards the call or says what is wrong. */
@@ -85,6 +100,7 @@ final class Cluster {
   }
 
   void advance() {
+    brokers.loop.wakeAt(brokers.config.login.renew());
     fencedBrokerWatcher.advance();
     if (Call.underWay(watch)) {
       if (!answered) {
@@ -130,6 +146,29 @@ final class Cluster {
     return partition.hasLeaderId() ? addresses.get(partition.getLeaderId()) : null;
   }
 
+  /**
+   * Asks why topics are missing, because a watch omits the topics that the client may not describe.
+   * A change of permissions restarts the watch.
+   */
+  private void findDenials() {
+    Map<String, MillstreamException> found = new HashMap<>();
+    denials = found;
+    for (String name : watched) {
+      if (!topics.containsKey(name)) {
+        brokers.call(
+            watch.address,
+            MetadataServiceGrpc.getDescribeTopicsMethod(),
+            DescribeTopicsRequest.newBuilder().addNames(name).build(),
+            answer -> {},
+            error -> {
+              if (error.is("PERMISSION_DENIED")) {
+                found.put(name, error);
+              }
+            });
+      }
+    }
+  }
+
   private void apply(WatchClusterResponse change) {
     boolean restored = false;
     if (change.getComplete()) {
@@ -168,6 +207,10 @@ final class Cluster {
     brokers.learn(addresses.values());
     topics.values().removeIf(topic -> change.getRemovedTopicIdsList().contains(topic.getTopicId()));
     change.getTopicsList().forEach(topic -> topics.put(topic.getName(), topic));
+    if (change.getComplete()) {
+      findDenials();
+    }
+    denials.keySet().removeIf(topics::containsKey);
     answered = true;
     backoff.reset();
     watch.requestNext();

@@ -56,8 +56,8 @@ final class Commits {
     return underWay.isEmpty() ? EventLoop.NEVER : sentAtMs + config.requestTimeoutMs;
   }
 
-  /** The offsets to send now, if any. */
-  List<OffsetCommit> next() {
+  /** Returns the offsets to send now. Those of excluded topics fail with their denials instead. */
+  List<OffsetCommit> next(Map<String, MillstreamException> excluded) {
     if (config.autoCommit && brokers.loop.due(autoCommitAtMs)) {
       ownership.inUse().forEach(reader -> reader.progress.commitProcessed());
       autoCommitAtMs = EventLoop.nowMs() + config.autoCommitIntervalMs;
@@ -69,7 +69,9 @@ final class Commits {
     List<OffsetCommit> offsets = new ArrayList<>();
     for (PartitionReader reader : ownership.owned()) {
       Progress.Mark mark = reader.progress.toCommit;
-      if (mark != null) {
+      if (excluded.containsKey(reader.name.topic())) {
+        fail(reader, excluded.get(reader.name.topic())); // it would fail the whole commit
+      } else if (mark != null) {
         var offset =
             OffsetCommit.newBuilder()
                 .setTopic(reader.name.topic())
@@ -115,6 +117,17 @@ final class Commits {
       backoff.reset();
     } else {
       backoff.failed(retry);
+    }
+  }
+
+  /** Fails the pending commit of a partition, if it has one. */
+  void fail(PartitionReader reader, MillstreamException denial) {
+    if (reader.progress.toCommit != null) {
+      reader.progress.toCommit = null;
+      // An attempt on an earlier stream may have stored the offset.
+      reader.progress.commitError = denial.withIndeterminate(true);
+      brokers.warnings.rarely("commit " + reader.name, denial);
+      brokers.loop.wake(); // the partition may wait for its release
     }
   }
 

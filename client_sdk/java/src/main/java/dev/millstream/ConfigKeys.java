@@ -3,12 +3,15 @@ package dev.millstream;
 import java.util.Map;
 import java.util.Objects;
 import java.util.TreeMap;
+import java.util.concurrent.Callable;
 
 /** Parses configuration keys. A key that nobody asked for is unknown. */
 final class ConfigKeys {
+  final Callable<Token> tokenCallback;
   private final Map<String, String> unread;
 
-  ConfigKeys(Map<String, String> keys) {
+  ConfigKeys(Map<String, String> keys, Callable<Token> tokenCallback) {
+    this.tokenCallback = tokenCallback;
     unread = new TreeMap<>(keys);
   }
 

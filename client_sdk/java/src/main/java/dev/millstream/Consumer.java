@@ -30,6 +30,8 @@ public final class Consumer implements AutoCloseable {
   private final Map<String, ByteString> topicIds = new HashMap<>();
   // Null without a group.
   private final GroupSession session;
+  // When to report the denials of the watch again.
+  private long watchDenialsAtMs;
   private boolean polling;
   // The thread that has called close, or null.
   private Thread closer;
@@ -79,7 +81,8 @@ public final class Consumer implements AutoCloseable {
       if (topics.isEmpty()) {
         throw ConfigKeys.invalid("a consumer needs at least one topic");
       }
-      return new Consumer(new ConsumerConfig(new ConfigKeys(keys)), topics, listener);
+      var config = new ConsumerConfig(new ConfigKeys(keys, tokenCallback));
+      return new Consumer(config, topics, listener);
     }
   }
 
@@ -105,6 +108,10 @@ public final class Consumer implements AutoCloseable {
    * Returns up to {@code max.poll.records} records as soon as any are available, or an empty list
    * after the timeout. Temporary errors are logged and retried. A poll that throws consumes no
    * records.
+   *
+   * <p>While a permission is missing or the login fails, one poll every few seconds throws {@code
+   * PERMISSION_DENIED} or {@code UNAUTHENTICATED}. Keep polling: the other polls return the records
+   * of the permitted topics, and the consumer resumes when the permission or a valid token is back.
    *
    * @throws MillstreamException for a non-retriable error, {@code INTERRUPTED} or {@code CLOSED}
    */
@@ -183,7 +190,8 @@ public final class Consumer implements AutoCloseable {
       checkOpen();
       long deadlineMs = EventLoop.nowMs() + config.apiTimeoutMs;
       if (session == null && !loop.await(() -> !topicIds.isEmpty(), deadlineMs)) {
-        throw Errors.timedOut("no broker responded within default.api.timeout.ms", refusal());
+        throw Errors.timedOut(
+            "no broker responded within default.api.timeout.ms", cluster.refusal());
       }
       PartitionReader reader = ownership.reader(partition);
       if (reader == null) {
@@ -259,8 +267,21 @@ public final class Consumer implements AutoCloseable {
     }
   }
 
+  /** Returns why every poll fails, or null. A denial fails only some polls. */
   private MillstreamException refusal() {
-    return session != null && session.refusal != null ? session.refusal : cluster.refusal();
+    MillstreamException error =
+        session != null && session.refusal != null ? session.refusal : cluster.refusal();
+    return error == null || error.isDenial() ? null : error;
+  }
+
+  /** A member learns of forbidden topics from its coordinator. */
+  private void reportWatchDenials() {
+    Collection<MillstreamException> found = cluster.denials(session == null);
+    if (!found.isEmpty() && loop.due(watchDenialsAtMs)) {
+      found.forEach(ownership.denials::report);
+      watchDenialsAtMs = EventLoop.nowMs() + Denials.PAUSE_MS;
+      loop.wakeAt(watchDenialsAtMs);
+    }
   }
 
   private void awaitNews(long deadlineMs) {
@@ -326,7 +347,8 @@ public final class Consumer implements AutoCloseable {
       if (before == null && id.isEmpty()) {
         Warnings.always("topic " + name + " does not exist; it will be read once it is created");
       } else if (before != null && !before.isEmpty() && !before.equals(id)) {
-        Warnings.always("topic " + name + " was deleted; if recreated, it is read from the start");
+        Warnings.always(
+            "topic " + name + " was deleted or forbidden; if recreated, it is read from the start");
       }
       for (int number = 0; number < topic.getPartitionsCount(); number++) {
         all.put(new TopicPartition(name, number), id);
@@ -339,6 +361,7 @@ public final class Consumer implements AutoCloseable {
 
   private void advance() {
     cluster.advance();
+    reportWatchDenials();
     ownership.advance();
     if (session != null) {
       session.advance();

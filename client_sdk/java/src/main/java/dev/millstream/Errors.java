@@ -53,9 +53,7 @@ final class Errors {
   }
 
   static MillstreamException afterRestore(MillstreamException cause) {
-    String message = Cluster.RESTORED + ": " + cause.getMessage();
-    return new MillstreamException(
-        cause.reason(), message, cause.retriable(), cause.indeterminate(), cause.retryAfterMs());
+    return cause.withMessage(Cluster.RESTORED + ": " + cause.getMessage());
   }
 
   /** The failure of one partition in an answer. */
@@ -78,8 +76,12 @@ final class Errors {
           info.getMetadataOrDefault("indeterminate", "").equals("true")
               || advice.isEmpty() && INDETERMINATE.contains(reason);
       long pauseMs = pause.matches("\\d{1,9}") ? Long.parseLong(pause) : 0;
+      if (reason.equals("UNAUTHENTICATED")) {
+        pauseMs = Math.max(pauseMs, Login.BACKOFF_MS);
+      }
+      var denial = reason.equals("PERMISSION_DENIED") ? info.getMetadataMap() : null;
       return new MillstreamException(
-          reason, message, retriable(reason, advice), indeterminate, pauseMs);
+          reason, message, retriable(reason, advice), indeterminate, pauseMs, denial);
     }
     String reason =
         switch (status.getCode()) {

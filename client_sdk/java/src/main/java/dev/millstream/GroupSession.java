@@ -20,6 +20,8 @@ import java.util.Map;
 final class GroupSession {
   // A member that cannot say goodbye in this time is removed when its session ends.
   private static final long LEAVE_MS = 3_000;
+  // How long a forbidden topic stays out of the subscription.
+  private static final long EXCLUSION_MS = 5_000;
 
   final Commits commits;
   // Why the group does not take this member; null unless it is so for good.
@@ -32,6 +34,9 @@ final class GroupSession {
   private final Ownership ownership;
   private final Backoff backoff;
   private final Lease lease;
+  // The denials of the topics that are left out of the subscription, and when to try those again.
+  private final Map<String, MillstreamException> excluded = new HashMap<>();
+  private long includeAtMs;
   private Call<SessionRequest, SessionResponse> stream;
   private long correlationId;
   private boolean joined;
@@ -155,7 +160,7 @@ final class GroupSession {
             .setMemberEpoch(memberEpoch)
             .setInstanceId(config.instanceId)
             .setClientId(config.clientId)
-            .addAllTopics(topics)
+            .addAllTopics(subscription())
             .setAssignor(config.assignor)
             .setSessionTimeoutMs(config.sessionTimeoutMs)
             .setRebalanceTimeoutMs(config.pollIntervalMs)
@@ -181,6 +186,10 @@ final class GroupSession {
               .setMemberId(memberId)
               .setMemberEpoch(memberEpoch)
               .addAllOwned(ownership.toWire());
+      if (!excluded.isEmpty() && nowMs >= includeAtMs) {
+        excluded.clear();
+        heartbeat.addAllTopics(topics);
+      }
       stream.send(request().setHeartbeat(heartbeat).build());
       lease.sent(correlationId, nowMs);
       heartbeatAtMs = nowMs + heartbeatIntervalMs;
@@ -189,7 +198,7 @@ final class GroupSession {
   }
 
   private void sendCommit() {
-    List<OffsetCommit> offsets = commits.next();
+    List<OffsetCommit> offsets = commits.next(excluded);
     if (!offsets.isEmpty()) {
       var commit =
           SessionCommit.newBuilder()
@@ -265,6 +274,10 @@ final class GroupSession {
 
   private void broken(MillstreamException error) {
     disconnect();
+    if (error.isDenial()) {
+      denied(error);
+      return;
+    }
     backoff.failed(error);
     boolean joinsAgain = error.is("UNKNOWN_MEMBER", "FENCED_MEMBER_EPOCH");
     if (joinsAgain || error.isFinal()) {
@@ -272,6 +285,32 @@ final class GroupSession {
       forgetMember();
       refusal = joinsAgain ? null : error;
     }
+  }
+
+  /**
+   * The member keeps its id, and its partitions until the lease expires. If only one of its topics
+   * is forbidden, it joins at once without that topic.
+   */
+  private void denied(MillstreamException error) {
+    ownership.denials.report(error);
+    List<String> subscribed = subscription();
+    String topic = error.resource().orElse("");
+    boolean isTopic = error.resourceType().orElse("").equals("topic");
+    if (isTopic && subscribed.size() > 1 && subscribed.contains(topic)) {
+      excluded.put(topic, error);
+      includeAtMs = EventLoop.nowMs() + EXCLUSION_MS;
+      return;
+    }
+    excluded.clear();
+    ownership.owned().forEach(reader -> commits.fail(reader, error));
+    backoff.denied(error);
+    if (leaving()) {
+      forgetMember();
+    }
+  }
+
+  private List<String> subscription() {
+    return topics.stream().filter(name -> !excluded.containsKey(name)).toList();
   }
 
   private void forgetMember() {

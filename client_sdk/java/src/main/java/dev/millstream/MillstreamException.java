@@ -1,6 +1,9 @@
 package dev.millstream;
 
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 
 /** A failure of the cluster, the network or the configuration. */
 public final class MillstreamException extends RuntimeException {
@@ -10,14 +13,27 @@ public final class MillstreamException extends RuntimeException {
   private final boolean retriable;
   private final boolean indeterminate;
   private final long retryAfterMs;
+  // The metadata of a denial, and null for other errors. Unlike Map, HashMap is serializable.
+  private final HashMap<String, String> denial;
 
   MillstreamException(
       String reason, String message, boolean retriable, boolean indeterminate, long retryAfterMs) {
+    this(reason, message, retriable, indeterminate, retryAfterMs, null);
+  }
+
+  MillstreamException(
+      String reason,
+      String message,
+      boolean retriable,
+      boolean indeterminate,
+      long retryAfterMs,
+      Map<String, String> denial) {
     super(message);
     this.reason = reason;
     this.retriable = retriable;
     this.indeterminate = indeterminate;
     this.retryAfterMs = retryAfterMs;
+    this.denial = denial == null ? null : new HashMap<>(denial);
   }
 
   /** Creates an error that is neither retriable nor indeterminate. */
@@ -47,6 +63,29 @@ public final class MillstreamException extends RuntimeException {
     return indeterminate;
   }
 
+  /** For {@code PERMISSION_DENIED}, returns the caller, such as {@code User:orders}. */
+  public Optional<String> principal() {
+    return detail("principal");
+  }
+
+  /** For {@code PERMISSION_DENIED}, returns the missing permission, such as {@code WRITE}. */
+  public Optional<String> operation() {
+    return detail("operation");
+  }
+
+  /** For {@code PERMISSION_DENIED}, returns {@code topic}, {@code group} or {@code cluster}. */
+  public Optional<String> resourceType() {
+    return detail("resource_type");
+  }
+
+  /**
+   * For {@code PERMISSION_DENIED}, returns the name of the topic or group. It is a topic's id in
+   * hexadecimal if the request had only the id, and the caller may not describe the topic.
+   */
+  public Optional<String> resource() {
+    return detail("resource");
+  }
+
   @Override
   public String toString() {
     return getClass().getName() + ": " + reason + ": " + getMessage();
@@ -65,7 +104,21 @@ public final class MillstreamException extends RuntimeException {
     return !retriable && !indeterminate;
   }
 
+  /** Returns whether the call needs a new permission or other credentials to succeed. */
+  boolean isDenial() {
+    // INVALID_CONFIG: the client does not send its credentials to a broker's address without TLS.
+    return isFinal() && is("PERMISSION_DENIED", "UNAUTHENTICATED", "INVALID_CONFIG");
+  }
+
   MillstreamException withIndeterminate(boolean value) {
-    return new MillstreamException(reason, getMessage(), retriable, value, retryAfterMs);
+    return new MillstreamException(reason, getMessage(), retriable, value, retryAfterMs, denial);
+  }
+
+  MillstreamException withMessage(String message) {
+    return new MillstreamException(reason, message, retriable, indeterminate, retryAfterMs, denial);
+  }
+
+  private Optional<String> detail(String key) {
+    return Optional.ofNullable(denial).map(metadata -> metadata.get(key));
   }
 }

@@ -23,6 +23,7 @@ final class Ownership {
   final Set<TopicPartition> lost = new HashSet<>();
   // The coordinator has to hear of a change.
   boolean changed;
+  final Denials denials = new Denials();
   private final ConsumerConfig config;
   private final Brokers brokers;
   private final Cluster cluster;
@@ -70,6 +71,7 @@ final class Ownership {
 
   boolean hasNews() {
     return inUse.stream().anyMatch(reader -> reader.hasNews() || !wanted(reader))
+        || denials.hasNews()
         || !lost.isEmpty()
         || !arriving().isEmpty();
   }
@@ -101,6 +103,7 @@ final class Ownership {
 
   List<Record> takeRecords() {
     // Failures first: one that is thrown later would take records with it.
+    denials.throwNext();
     inUse.forEach(PartitionReader::throwFailure);
     List<Record> records = new ArrayList<>();
     for (PartitionReader reader : inUse()) {
@@ -169,9 +172,10 @@ final class Ownership {
     target.forEach(
         (name, topicId) -> {
           if (!readers.containsKey(name)) {
-            var reader = new PartitionReader(name, topicId, config, brokers, cluster, visits);
+            var reader =
+                new PartitionReader(name, topicId, config, brokers, cluster, visits, denials);
             if (assignedBefore && !config.inGroup()) {
-              reader.seek(0); // all of it is newer than the consumer; coordinators do the same
+              reader.startLate();
             }
             readers.put(name, reader);
             changed = true;

@@ -29,7 +29,7 @@ import java.util.Map;
  */
 final class PartitionReader {
   /** In which topic, and after how many restores, a partition last had a position. */
-  record Visit(ByteString topicId, int restores) {}
+  record Visit(ByteString topicId, int restores, Progress progress) {}
 
   private static final long UNKNOWN = -1;
   private static final Position EARLIEST = Position.newBuilder().setEarliest(true).build();
@@ -45,6 +45,7 @@ final class PartitionReader {
   private final Cluster cluster;
   // Shared by the readers of a consumer, and outlives them.
   private final Map<TopicPartition, Visit> visits;
+  private final Denials denials;
   private final Backoff backoff;
   private final Deque<SubscribedRecord> buffer = new ArrayDeque<>();
   private long bufferedBytes;
@@ -64,13 +65,15 @@ final class PartitionReader {
       ConsumerConfig config,
       Brokers brokers,
       Cluster cluster,
-      Map<TopicPartition, Visit> visits) {
+      Map<TopicPartition, Visit> visits,
+      Denials denials) {
     this.name = name;
     this.topicId = topicId;
     this.config = config;
     this.brokers = brokers;
     this.cluster = cluster;
     this.visits = visits;
+    this.denials = denials;
     backoff = new Backoff(brokers, "read " + name);
     needsCommitted = config.inGroup();
   }
@@ -118,7 +121,23 @@ final class PartitionReader {
     dropPosition();
     nextOffset = offset;
     progress.moveTo(offset);
-    visits.put(name, new Visit(topicId, cluster.restores()));
+    visits.put(name, new Visit(topicId, cluster.restores(), progress));
+  }
+
+  /** Starts a partition that has appeared while a consumer without a group was running. */
+  void startLate() {
+    Visit last = visits.get(name);
+    if (last != null && last.topicId().equals(topicId) && last.restores() == cluster.restores()) {
+      continueAt(last.progress().polled); // the topic was not deleted, only forbidden
+    } else {
+      seek(0); // all of it is newer than the consumer; coordinators do the same
+    }
+  }
+
+  private void continueAt(Progress.Mark mark) {
+    seek(mark.offset());
+    lastEpoch = mark.leaderEpoch();
+    progress.polled = mark;
   }
 
   /** Drops what was read ahead too. Without a seek, auto.offset.reset applies. */
@@ -181,9 +200,8 @@ final class PartitionReader {
     needsCommitted = false;
     for (CommittedOffset stored : answer.getOffsetsList()) {
       if (stored.getTopicId().equals(topicId)) {
-        seek(stored.getOffset());
-        lastEpoch = stored.hasLeaderEpoch() ? stored.getLeaderEpoch() : null;
-        progress.polled = new Progress.Mark(nextOffset, lastEpoch);
+        Integer epoch = stored.hasLeaderEpoch() ? stored.getLeaderEpoch() : null;
+        continueAt(new Progress.Mark(stored.getOffset(), epoch));
         progress.committed = progress.polled;
       }
     }
@@ -321,6 +339,9 @@ final class PartitionReader {
     disconnect();
     if (error.is("OFFSET_OUT_OF_RANGE")) {
       reset(config.offsetReset, error);
+    } else if (error.isDenial()) {
+      backoff.denied(error);
+      denials.report(error);
     } else {
       backoff.failed(error);
       failure = error.isFinal() ? error : null;

@@ -74,7 +74,13 @@ final class PartitionWriter {
     if (cluster.misses(call, name)) {
       abandonCall();
     }
-    if (batches.isEmpty() || Call.underWay(call) || !backoff.due() || !hasId()) {
+    if (batches.isEmpty() || Call.underWay(call) || !backoff.due()) {
+      return;
+    }
+    if (!hasId()) {
+      while (ids.refusal() != null && !batches.isEmpty()) {
+        giveUp(ids.refusal());
+      }
       return;
     }
     Batch batch = batches.getFirst();

@@ -37,7 +37,7 @@ public final class Producer implements AutoCloseable {
      * @throws MillstreamException {@code INVALID_CONFIG}
      */
     public Producer build() {
-      return new Producer(new ProducerConfig(new ConfigKeys(keys)));
+      return new Producer(new ProducerConfig(new ConfigKeys(keys, tokenCallback)));
     }
   }
 

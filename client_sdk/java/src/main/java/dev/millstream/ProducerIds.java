@@ -33,6 +33,12 @@ final class ProducerIds {
     return null;
   }
 
+  /** Returns why the last request failed if a retry is not likely to help, and otherwise null. */
+  MillstreamException refusal() {
+    MillstreamException last = backoff.lastError;
+    return last != null && last.isFinal() && !Call.underWay(call) ? last : null;
+  }
+
   void discard() {
     newest = null;
   }

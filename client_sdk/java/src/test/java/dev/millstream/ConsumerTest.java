@@ -18,9 +18,13 @@ import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.HashSet;
+import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -174,6 +178,47 @@ class ConsumerTest {
       assertEquals(
           "UNKNOWN_MEMBER", assertThrows(MillstreamException.class, consumer::commit).reason());
       assertEquals(Set.of(), consumer.assignment());
+    }
+  }
+
+  @Test
+  void reportsADeniedSessionAndJoinsAgainWithItsPartitions() throws InterruptedException {
+    try (var consumer = member().set("enable.auto.commit", false).build()) {
+      admitWithTwoRecords();
+      consumer.poll(LONG);
+      var commit = CompletableFuture.runAsync(consumer::commit);
+      next(SessionRequest::hasCommit).deny("group", "billing");
+      var failure = assertThrows(CompletionException.class, commit::join).getCause();
+      assertEquals(Optional.of("billing"), ((MillstreamException) failure).resource());
+      var denial = assertThrows(MillstreamException.class, () -> consumer.poll(LONG));
+      assertEquals(
+          List.of("User:u", "READ", "group", "billing"),
+          Stream.of(
+                  denial.principal(), denial.operation(), denial.resourceType(), denial.resource())
+              .map(Optional::orElseThrow)
+              .toList());
+      assertEquals(List.of(), consumer.poll(Duration.ZERO));
+      assertEquals(Set.of(ScriptedBroker.PARTITION), consumer.assignment());
+      admit(HOUR_MS);
+      commit = CompletableFuture.runAsync(consumer::commit);
+      assertEquals(2, storeCommit());
+      commit.join();
+    }
+  }
+
+  @Test
+  void joinsWithoutAForbiddenTopicAndDoesNotCommitItsOffsets() throws InterruptedException {
+    try (var consumer = member().topics("orders", "other").build()) {
+      var session = admitWithTwoRecords();
+      consumer.poll(LONG);
+      session.onError(Status.UNAVAILABLE.asException());
+      next(SessionRequest::hasJoin).deny("topic", "orders");
+      var join = next(SessionRequest::hasJoin);
+      assertEquals(List.of("other"), join.request().getJoin().getTopicsList());
+      broker.session.add(join);
+      admit(HOUR_MS);
+      var denial = assertThrows(MillstreamException.class, consumer::commit);
+      assertEquals(Optional.of("orders"), denial.resource());
     }
   }
 

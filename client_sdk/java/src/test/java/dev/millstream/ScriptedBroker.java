@@ -35,6 +35,7 @@ import io.grpc.protobuf.StatusProto;
 import io.grpc.stub.StreamObserver;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
@@ -54,11 +55,22 @@ final class ScriptedBroker implements AutoCloseable {
 
   record Asked<Q, A>(Q request, StreamObserver<A> answers) {
     void refuse(String reason, String advice) {
+      fail(reason, Map.of("retry", advice));
+    }
+
+    void deny(String type, String name) {
+      fail(
+          "PERMISSION_DENIED",
+          Map.of(
+              "principal", "User:u", "operation", "READ", "resource_type", type, "resource", name));
+    }
+
+    private void fail(String reason, Map<String, String> metadata) {
       var info =
           ErrorInfo.newBuilder()
               .setDomain("millstream.dev")
               .setReason(reason)
-              .putMetadata("retry", advice);
+              .putAllMetadata(metadata);
       var status =
           com.google.rpc.Status.newBuilder()
               .setCode(Status.Code.ABORTED.value())

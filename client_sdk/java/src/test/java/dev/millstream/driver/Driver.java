@@ -6,17 +6,22 @@ import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
+import dev.millstream.ClientBuilder;
 import dev.millstream.Consumer;
 import dev.millstream.MillstreamException;
 import dev.millstream.Producer;
 import dev.millstream.Receipt;
+import dev.millstream.Token;
 import dev.millstream.TopicPartition;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -46,7 +51,7 @@ public final class Driver {
   private JsonObject run(JsonObject command) {
     var answer = new JsonObject();
     switch (command.get("op").getAsString()) {
-      case "producer" -> producer = Producer.builder().config(Json.config(command)).build();
+      case "producer" -> producer = configure(Producer.builder(), command).build();
       case "send" -> {
         for (JsonElement record : command.getAsJsonArray("records")) {
           receipts.add(producer.send(Json.producerRecord(record.getAsJsonObject())));
@@ -56,7 +61,7 @@ public final class Driver {
       case "consumer" -> {
         List<String> topics = new ArrayList<>();
         command.getAsJsonArray("topics").forEach(one -> topics.add(one.getAsString()));
-        consumer = Consumer.builder().config(Json.config(command)).topics(topics).build();
+        consumer = configure(Consumer.builder(), command).topics(topics).build();
       }
       case "poll" -> {
         var records = new JsonArray();
@@ -77,6 +82,14 @@ public final class Driver {
       default -> throw new IllegalArgumentException("unknown command: " + command);
     }
     return answer;
+  }
+
+  private static <B extends ClientBuilder<B>> B configure(B builder, JsonObject command) {
+    var config = new HashMap<Object, Object>(Json.config(command));
+    if (config.remove("token.file") instanceof String path) {
+      builder.tokenCallback(() -> new Token(Files.readString(Path.of(path))));
+    }
+    return builder.config(config);
   }
 
   private JsonArray flush() {

@@ -82,6 +82,10 @@ final class Json {
     details.addProperty("reason", error.reason());
     details.addProperty("message", error.getMessage());
     details.addProperty("retriable", error.retriable());
+    error.principal().ifPresent(value -> details.addProperty("principal", value));
+    error.operation().ifPresent(value -> details.addProperty("operation", value));
+    error.resourceType().ifPresent(value -> details.addProperty("resourceType", value));
+    error.resource().ifPresent(value -> details.addProperty("resource", value));
     var json = new JsonObject();
     json.add("error", details);
     return json;
