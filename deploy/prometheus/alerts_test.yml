@@ -155,6 +155,17 @@ tests:
       - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDescriptorsLow"}', value: 1}]}
       - {eval_time: 16m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamJwksUnavailable, but not for a short outage
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_jwks_unavailable{cluster="a",instance="one"}', values: "1 1 0 1x8 0x5"}
+    promql_expr_test:
+      - {eval_time: 6m, expr: *firing, exp_samples: []}
+      - {eval_time: 10m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamJwksUnavailable"}', value: 1}]}
+      - {eval_time: 14m, expr: *firing, exp_samples: []}
+
   - name: MillstreamCertificateExpires, until it is renewed
     interval: 1m
     input_series:

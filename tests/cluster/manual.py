@@ -24,8 +24,11 @@ ADDRESS = "127.0.0.1:9092"
 TIMEOUT_S = 60.0
 
 _PART = re.compile(r"^#+ ([^\n]*)$|^( *)```(\w+)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
+_DEFINITION = re.compile(r"^\w+\(\) \{.*?^\}$|^export [^\n]*", re.DOTALL | re.MULTILINE)
 SETTINGS = ("toml", "properties")
 _FILE = re.compile(rf"`([\w.-]+\.(?:{'|'.join(SETTINGS)}))`")
+# The last line of the output of a long-running command, if the manual omits the rest.
+_MORE = "…\n"
 # Patterns of output that differs between runs.
 _CHANGING = re.compile(
     r'(?<="timestampMs": ")\d+|(?<="topicId": ")[^"]+|(?<=\(id )[^)]+|\d{4}-\d\d-\d\dT[\d:.]+Z'
@@ -85,8 +88,9 @@ def comparable(output: str) -> str:
 
 
 class Terminal:
-    """Runs examples in a folder, in order. Scripts may define functions for later scripts. A
-    program that runs forever is stopped once it has printed the expected output."""
+    """Runs examples in a folder, in order. Scripts may define functions and export variables for
+    later scripts. A program that runs forever is stopped once it has printed the expected
+    output."""
 
     def __init__(self, folder: Path, environment: Mapping[str, str], port: int = 9092) -> None:
         self._folder = folder
@@ -128,6 +132,9 @@ class Terminal:
             time.sleep(0.05)
 
     def _has_begun(self, example: Example, output: Path) -> bool:
+        if example.output and example.output.endswith(_MORE):
+            shown = comparable(example.output.removesuffix(_MORE))
+            return comparable(self._printed(output)).startswith(shown)
         if example.output:
             return comparable(self._printed(output)) == comparable(example.output)
         # A command that is run too early reports that it is waiting, so wait as a person would.
@@ -193,9 +200,9 @@ class Terminal:
         if ended_here:
             return str(example.output)
         # The expected output shows whether a command must fail.
-        assert process.returncode == 0 or "ERROR" in str(example.output), f"{example}\n{printed}"
-        functions = re.findall(r"^\w+\(\) \{.*?^\}$", code, re.DOTALL | re.MULTILINE)
-        self._defined += "\n".join(functions) + "\n" if functions else ""
+        may_fail = re.search("ERROR|^millstream: ", str(example.output))
+        assert process.returncode == 0 or may_fail, f"{example}\n{printed}"
+        self._defined += "".join(f"{one}\n" for one in _DEFINITION.findall(code))
         return printed
 
     def _printed(self, output: Path) -> str:

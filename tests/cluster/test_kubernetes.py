@@ -24,7 +24,7 @@ def namespaces_are_allowed() -> bool:
 
 @pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S + 60)
-@pytest.mark.parametrize("overlay", ["base", "overlays/prod-3-tls"])
+@pytest.mark.parametrize("overlay", ["base", "overlays/prod-3-secure"])
 def test_a_cluster_forms_and_loses_nothing_while_all_its_pods_are_replaced(
     overlay: str, tmp_path: Path
 ) -> None:

@@ -35,8 +35,6 @@ NOT_RUN = {
     "export BROKER_HOST": "make shippers runs the shippers with these variables",
     "otelcol-contrib ": "as above",
     "fluent-bit ": "as above",
-    "issue ": "test_tls.py renews certificates",
-    "mv ": "as above",
 }
 WITH_ONE_NODE = (
     "README.md",
@@ -48,7 +46,9 @@ WITH_ONE_NODE = (
     "docs/kafka.md",
     "docs/logging.md",
     "docs/opentelemetry.md",
+    "docs/quotas.md",
     "docs/search.md",
+    "docs/security.md",
 )
 # Programs that pip does not install, by page.
 PROGRAMS = {
@@ -113,14 +113,11 @@ def test_a_page_for_a_cluster(terminal: Terminal) -> None:
 
 
 def test_tls_by_the_page_for_deploying(terminal: Terminal) -> None:
-    installed("openssl", "openssl")
     found = [one for one in examples(ROOT / "docs/deploy.md") if one.heading == "TLS"]
-    assert len(found) > 5
-    ports = "listeners=127.0.0.1:9092\nadmin.listener=127.0.0.1:0\n"
+    assert len(found) > 4
     for example in found:
-        if example.output == "node.properties":
-            example = replace(example, code=example.code + ports)
-        terminal.check(example)
+        code = example.code.replace(" serve ", " serve --admin-listen 127.0.0.1:0 ")
+        terminal.check(replace(example, code=code))
 
 
 def test_no_other_page_has_commands_to_run() -> None:

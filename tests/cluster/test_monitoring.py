@@ -20,18 +20,28 @@ from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus, panel_queri
 from tests.cluster.replicated import wait_until
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
+from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
 
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
-COORDINATOR_ID = 4
+METADATA_ID, COORDINATOR_ID = 1, 4
 
 
 class Watched:
     """A TLS cluster with one metadata node, two brokers, and a coordinator whose certificate
-    expires soon."""
+    expires soon. The metadata node has a JWKS."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder / "authority")
+        self.jwks = folder / "jwks.json"
+        self.jwks.write_bytes(jwks_of(Signer("key").jwk))
+        jwts = {
+            "authentication.mode": "optional",
+            "jwt.jwks.file": str(self.jwks),
+            "jwt.jwks.refresh.ms": "1000",
+            "jwt.issuer": ISSUER,
+            "jwt.audience": AUDIENCE,
+        }
         self.cluster = LocalCluster.create(
             folder / "cluster",
             metadata=1,
@@ -43,6 +53,7 @@ class Watched:
                 node_id: self.authority.node(
                     CLUSTER_ID, node_id, days=5 if node_id == COORDINATOR_ID else None
                 )
+                | (jwts if node_id == METADATA_ID else {})
                 for node_id in range(1, 5)
             },
         )
@@ -158,12 +169,15 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (opened + 3, limits[1]))
         watched.write_unread()
         fill_up(disk / "filler")
+        hidden_jwks = watched.jwks.rename(tmp_path / "hidden.json")
         seen |= prometheus.wait_firing(
             "DescriptorsLow",
             "ConsumerLag",
             "DiskSpaceLow",
             "DiskRefusesAppends",
+            "JwksUnavailable",
         )
+        hidden_jwks.rename(watched.jwks)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         (disk / "filler").unlink()
         watched.authority.node(CLUSTER_ID, COORDINATOR_ID)

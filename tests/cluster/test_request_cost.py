@@ -2,6 +2,8 @@
 
 import pytest
 
+from tests.security.secured import secure_settings
+from tools.benchmarks.security.rules import restricted_token
 from tools.benchmarks.small.calls import TOPIC, calls_in_sequence, counted_brokers
 from tools.benchmarks.small.single_records import single_records
 from tools.benchmarks.small.versions import CHECKOUT
@@ -13,13 +15,17 @@ CALLS_MIN = 30
 pytestmark = pytest.mark.slow
 
 
-@pytest.fixture
-def brokers():
-    with counted_brokers(CHECKOUT) as counted:
-        yield counted
-
-
-async def test_three_brokers_stay_below_the_call_ceiling_for_a_single_record(brokers) -> None:
-    async with single_records(brokers.servers, TOPIC) as records:
-        calls = await calls_in_sequence(brokers, records)
+async def test_three_brokers_stay_below_the_call_ceiling_for_a_single_record() -> None:
+    with counted_brokers(CHECKOUT) as brokers:
+        async with single_records(brokers.servers, TOPIC) as records:
+            calls = await calls_in_sequence(brokers, records)
     assert CALLS_MIN < calls <= CALLS_MAX, "`make bench-small ONLY=calls FUNCTIONS=40` lists them"
+
+
+async def test_the_call_ceiling_holds_with_a_token_and_1000_acls_and_quotas(tmp_path) -> None:
+    settings, admin_token = secure_settings(tmp_path)
+    with counted_brokers(CHECKOUT, settings, admin_token) as brokers:
+        token = restricted_token(brokers.cluster, admin_token, TOPIC)
+        async with single_records(brokers.servers, TOPIC, token) as records:
+            calls = await calls_in_sequence(brokers, records)
+    assert CALLS_MIN < calls <= CALLS_MAX

@@ -182,7 +182,7 @@ def test_a_node_may_not_speak_as_a_voter_that_it_is_not(target: QuorumTarget) ->
     request = raft.SendMessagesRequest(hello=greeting)
     with (
         target.unchanged(),
-        target.told(leader, f"the certificate does not belong to node {voter}"),
+        target.told(leader, f"does not belong to node {voter}"),
         target.as_node(leader, BROKER_ID) as channel,
     ):
         call = channel.stream_unary(
@@ -202,7 +202,7 @@ def test_a_node_may_not_register_as_another(target: QuorumTarget) -> None:
     request = controller.NodeSessionRequest(registration=registration)
     with (
         target.unchanged(),
-        target.told(leader, f"the certificate does not belong to node {COORDINATOR_ID}"),
+        target.told(leader, f"does not belong to node {COORDINATOR_ID}"),
         target.as_node(leader, BROKER_ID) as channel,
     ):
         answers = controller_grpc.ControllerServiceStub(channel).NodeSession(
@@ -224,7 +224,7 @@ def test_a_node_may_not_follow_as_another(target: QuorumTarget) -> None:
     )
     with (
         target.unchanged(),
-        target.told(broker, f"the certificate does not belong to node {COORDINATOR_ID}"),
+        target.told(broker, f"does not belong to node {COORDINATOR_ID}"),
         target.as_node(broker, 1) as channel,
     ):
         answers = replication_grpc.ReplicationServiceStub(channel).Replicate(

@@ -9,6 +9,7 @@ import asyncio
 import json
 import sys
 from pathlib import Path
+from secrets import token_hex
 
 from tests.cluster.kubelet.certificates import Certificates, documented_names
 from tests.cluster.kubelet.image import read_image
@@ -17,7 +18,7 @@ from tests.cluster.kubelet.manifests import read_manifests
 from tests.cluster.kubelet.sandbox import Loopback, Namespaces, Network
 from tests.cluster.kubelet.story import TLS_SECRET, Story
 from tests.cluster.kubelet.volumes import Volumes
-from tools.checks.check_manifests import DEPLOY, rendered
+from tools.checks.check_manifests import DEPLOY, SECURE_OVERLAY, TLS_OVERLAY, rendered
 
 NAMESPACE = "logs"
 _SERVERS = f"millstream.{NAMESPACE}.svc:9092"
@@ -45,13 +46,17 @@ async def play(overlay: str, folder: Path, *, loopback: bool) -> None:
             for mount in container["volumeMounts"]
         }
         network = Namespaces(folder / "pods", NAMESPACE, sorted(paths))
-    documented = documented_names((source / "kustomization.yaml").read_text(), NAMESPACE)
     certificates = None
     secrets = {}
-    if documented:
+    if source in (TLS_OVERLAY, SECURE_OVERLAY):
+        documented = documented_names((TLS_OVERLAY / "kustomization.yaml").read_text(), NAMESPACE)
         more = network.called_by_address
         certificates = Certificates(folder / "certificates", pods, documented, more)
         secrets[TLS_SECRET] = certificates.issue_secret()
+        if source == SECURE_OVERLAY:
+            token = token_hex()
+            secrets["millstream-admin"] = {"token": token.encode()}
+            certificates.log_in_with(token)
     volumes = Volumes(folder / "volumes", secrets)
     async with Kubelet(
         manifests, network, image, volumes, namespace=NAMESPACE, always_links=True

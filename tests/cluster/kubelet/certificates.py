@@ -3,7 +3,7 @@
 import asyncio
 import re
 import ssl
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from tests.cluster.kubelet.manifests import Pod
@@ -41,13 +41,23 @@ class Certificates:
         self._names = {pod.name: [*names_of(pod, documented), *more] for pod in pods}
         client = self._authority.client()
         self.properties = folder / "client.properties"
-        self.properties.write_text("".join(f"{key}={text}\n" for key, text in client.items()))
+        self._write_properties(client)
+        self._ca_file = client["ssl.ca.location"]
         self._context = ssl.create_default_context(cafile=client["ssl.ca.location"])
         self._context.check_hostname = False
         self._context.set_alpn_protocols(["h2"])
         self._context.load_cert_chain(
             client["ssl.certificate.location"], client["ssl.key.location"]
         )
+
+    def log_in_with(self, token: str) -> None:
+        """Give the clients a token in place of their certificate."""
+        self._write_properties(
+            {"security.protocol": "SSL", "ssl.ca.location": self._ca_file, "token": token}
+        )
+
+    def _write_properties(self, client: Mapping[str, str]) -> None:
+        self.properties.write_text("".join(f"{key}={text}\n" for key, text in client.items()))
 
     def issue_secret(self) -> dict[str, bytes]:
         """The files of the Secret, with newly issued certificates."""

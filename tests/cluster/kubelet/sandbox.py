@@ -160,7 +160,8 @@ class Namespaces:
                 path.mkdir(parents=True)
 
     def _cover(self, folder: Path) -> None:
-        covered = self._folder / "covered" / folder.relative_to("/")
+        # A folder inside another covered folder would be created on the machine itself.
+        covered = self._folder / "covered" / str(folder).replace("/", "-")
         covered.mkdir(parents=True)
         _run("mount", "--bind", str(folder), str(covered))
         _run("mount", "-t", "tmpfs", "pods", str(folder))

@@ -102,3 +102,10 @@ spec:
           annotations:
             summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
             action: "Renew the certificate. After it expires, the node cannot connect to other nodes."
+        - alert: MillstreamJwksUnavailable
+          expr: millstream_jwks_unavailable == 1
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.instance }} cannot load the JWKS, so it accepts only JWTs whose keys it already has."
+            action: "Read the reason in the node's log line 'cannot load the JWKS'. Check jwt.jwks.url or jwt.jwks.file, and the identity provider."
