@@ -66,6 +66,12 @@ class Backoff:
         self.failures = 0
 
 
+def _hides(last: MillstreamError, earlier: MillstreamError) -> bool:
+    """True if ``last`` says less than ``earlier``. The last attempt of a call may have had only a
+    millisecond, so its timeout does not explain why the call failed."""
+    return isinstance(last, TimedOutError) and not last.details and last.message != earlier.message
+
+
 class Attempts:
     """The attempts of one call, up to its deadline and its number of retries."""
 
@@ -94,6 +100,13 @@ class Attempts:
 
         ``idempotent`` calls are retried even if the failed attempt may have taken effect.
         """
+        earlier = self._last_error
+        if earlier is not None and now_ms >= self.deadline_ms and _hides(error, earlier):
+            error = TimedOutError(
+                f"{error.message}; the attempt before failed with {earlier}",
+                indeterminate=error.indeterminate,
+                details=earlier.details,
+            )
         self._last_error = error
         self._indeterminate = self._indeterminate or error.indeterminate
         delay = max(self._backoff.next_ms(), error.retry_after_ms)

@@ -25,3 +25,11 @@ def test_without_time_for_a_first_attempt_nothing_has_happened() -> None:
     with pytest.raises(TimedOutError) as caught:
         attempts_until(500).timeout_ms(500, request_timeout_ms=100)
     assert not caught.value.indeterminate
+
+
+def test_a_last_attempt_that_is_cut_short_keeps_the_reason() -> None:
+    attempts = attempts_until(500)
+    attempts.delay_ms(UnavailableError("refused", details={"node_id": "1"}), 480, idempotent=True)
+    with pytest.raises(TimedOutError, match=r"Deadline Exceeded; .*refused") as caught:
+        attempts.delay_ms(TimedOutError("Deadline Exceeded"), 501, idempotent=True)
+    assert caught.value.details == {"node_id": "1"}

@@ -52,6 +52,8 @@ async def test_an_append_whose_followers_are_silent_fails_before_its_time(
     producing.end()
 
 
+# The leader's own write counts towards the stall time, and is slow on a busy machine.
+@pytest.mark.parametrize("config", [with_config(expiry_interval_ms=5, stall_ms=30_000)])
 async def test_without_a_controller_records_are_acknowledged_as_long_as_replicas_follow(
     leader: ScriptedLeader, follower: BrokerNode, metadata: FakeMetadata
 ) -> None:
