@@ -1742,7 +1742,9 @@ type ResetOffsetsRequest struct {
 	// can be looked up.
 	To *Position `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	// Names of the topics that `to` applies to. Empty: all partitions in which the group has committed offsets.
-	Topics        []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Return the results without changing any offset. This also works while the group has members.
+	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1803,6 +1805,13 @@ func (x *ResetOffsetsRequest) GetTopics() []string {
 		return x.Topics
 	}
 	return nil
+}
+
+func (x *ResetOffsetsRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
 }
 
 // The results of the reset.
@@ -2472,6 +2481,345 @@ func (x *GroupMember) GetTopics() []string {
 	return nil
 }
 
+// The groups whose lag to describe.
+type DescribeLagRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Ids of the groups. A group that does not exist is omitted. Empty: all groups that the caller may describe.
+	GroupIds []string `protobuf:"bytes,1,rep,name=group_ids,json=groupIds,proto3" json:"group_ids,omitempty"`
+	// Describe only the groups that subscribe to this topic or have committed offsets in it, and only their lag in it. Empty: all
+	// topics.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Also describe each partition.
+	IncludePartitions bool `protobuf:"varint,3,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *DescribeLagRequest) Reset() {
+	*x = DescribeLagRequest{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeLagRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeLagRequest) ProtoMessage() {}
+
+func (x *DescribeLagRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeLagRequest.ProtoReflect.Descriptor instead.
+func (*DescribeLagRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *DescribeLagRequest) GetGroupIds() []string {
+	if x != nil {
+		return x.GroupIds
+	}
+	return nil
+}
+
+func (x *DescribeLagRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DescribeLagRequest) GetIncludePartitions() bool {
+	if x != nil {
+		return x.IncludePartitions
+	}
+	return false
+}
+
+// The lag of groups.
+type DescribeLagResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The groups, sorted by id.
+	Groups []*GroupLag `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// The time between two values of `GroupLag.history`, milliseconds.
+	HistoryIntervalMs uint32 `protobuf:"varint,2,opt,name=history_interval_ms,json=historyIntervalMs,proto3" json:"history_interval_ms,omitempty"`
+	// One sentence for each coordinator whose groups are missing from this response.
+	Failures      []string `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeLagResponse) Reset() {
+	*x = DescribeLagResponse{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeLagResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeLagResponse) ProtoMessage() {}
+
+func (x *DescribeLagResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeLagResponse.ProtoReflect.Descriptor instead.
+func (*DescribeLagResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *DescribeLagResponse) GetGroups() []*GroupLag {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *DescribeLagResponse) GetHistoryIntervalMs() uint32 {
+	if x != nil {
+		return x.HistoryIntervalMs
+	}
+	return 0
+}
+
+func (x *DescribeLagResponse) GetFailures() []string {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// The lag of one group, in the topics that the caller may describe.
+type GroupLag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// State.
+	State GroupState `protobuf:"varint,2,opt,name=state,proto3,enum=millstream.v1.GroupState" json:"state,omitempty"`
+	// Number of members.
+	MemberCount uint32 `protobuf:"varint,3,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
+	// Names of the topics that the group subscribes to or has committed offsets in, sorted.
+	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The sum of the partitions' `lag_records`. Unset: the lag of no partition is known.
+	LagRecords *uint64 `protobuf:"varint,5,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
+	// The largest `lag_ms` of any partition. Unset in the same case.
+	LagMs *uint64 `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// The values of `lag_records` during the last ten minutes, or since the coordinator loaded the group, oldest first.
+	History []uint64 `protobuf:"varint,7,rep,packed,name=history,proto3" json:"history,omitempty"`
+	// The partitions with a committed offset, sorted by topic and number. Set only with `include_partitions`.
+	Partitions    []*PartitionLag `protobuf:"bytes,8,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupLag) Reset() {
+	*x = GroupLag{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupLag) ProtoMessage() {}
+
+func (x *GroupLag) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
+func (*GroupLag) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *GroupLag) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *GroupLag) GetState() GroupState {
+	if x != nil {
+		return x.State
+	}
+	return GroupState_GROUP_STATE_UNSPECIFIED
+}
+
+func (x *GroupLag) GetMemberCount() uint32 {
+	if x != nil {
+		return x.MemberCount
+	}
+	return 0
+}
+
+func (x *GroupLag) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *GroupLag) GetLagRecords() uint64 {
+	if x != nil && x.LagRecords != nil {
+		return *x.LagRecords
+	}
+	return 0
+}
+
+func (x *GroupLag) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *GroupLag) GetHistory() []uint64 {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *GroupLag) GetPartitions() []*PartitionLag {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// The lag of a group in one partition.
+type PartitionLag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The committed offset.
+	CommittedOffset uint64 `protobuf:"varint,3,opt,name=committed_offset,json=committedOffset,proto3" json:"committed_offset,omitempty"`
+	// Time of the commit, milliseconds since 1970 UTC.
+	CommitTimestampMs int64 `protobuf:"varint,4,opt,name=commit_timestamp_ms,json=commitTimestampMs,proto3" json:"commit_timestamp_ms,omitempty"`
+	// The high watermark. Unset: the partition's leader has not responded.
+	EndOffset *uint64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// Number of records at or after the committed offset. Unset in the same case.
+	LagRecords *uint64 `protobuf:"varint,6,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
+	// Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
+	// same case.
+	LagMs         *uint64 `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PartitionLag) Reset() {
+	*x = PartitionLag{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PartitionLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PartitionLag) ProtoMessage() {}
+
+func (x *PartitionLag) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PartitionLag.ProtoReflect.Descriptor instead.
+func (*PartitionLag) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *PartitionLag) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PartitionLag) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetCommittedOffset() uint64 {
+	if x != nil {
+		return x.CommittedOffset
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetCommitTimestampMs() int64 {
+	if x != nil {
+		return x.CommitTimestampMs
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetEndOffset() uint64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetLagRecords() uint64 {
+	if x != nil && x.LagRecords != nil {
+		return *x.LagRecords
+	}
+	return 0
+}
+
+func (x *PartitionLag) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
 // The group to delete.
 type DeleteGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2483,7 +2831,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2843,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2856,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteGroupRequest) GetGroupId() string {
@@ -2527,7 +2875,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2887,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2900,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{36}
 }
 
 var File_millstream_v1_group_coordinator_service_proto protoreflect.FileDescriptor
@@ -2682,12 +3030,13 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\"T\n" +
 	"\x15CommitOffsetsResponse\x12;\n" +
-	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\xa8\x01\n" +
+	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\xcd\x01\n" +
 	"\x13ResetOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x12'\n" +
 	"\x02to\x18\x03 \x01(\v2\x17.millstream.v1.PositionR\x02to\x12\x16\n" +
-	"\x06topics\x18\x04 \x03(\tR\x06topics\"S\n" +
+	"\x06topics\x18\x04 \x03(\tR\x06topics\x12#\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"S\n" +
 	"\x14ResetOffsetsResponse\x12;\n" +
 	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"q\n" +
 	"\x14DeleteOffsetsRequest\x12\x19\n" +
@@ -2737,7 +3086,42 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\fmember_epoch\x18\x05 \x01(\rR\vmemberEpoch\x124\n" +
 	"\x05owned\x18\x06 \x03(\v2\x1e.millstream.v1.TopicPartitionsR\x05owned\x126\n" +
 	"\x06target\x18\a \x03(\v2\x1e.millstream.v1.TopicPartitionsR\x06target\x12\x16\n" +
-	"\x06topics\x18\b \x03(\tR\x06topics\"/\n" +
+	"\x06topics\x18\b \x03(\tR\x06topics\"v\n" +
+	"\x12DescribeLagRequest\x12\x1b\n" +
+	"\tgroup_ids\x18\x01 \x03(\tR\bgroupIds\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12-\n" +
+	"\x12include_partitions\x18\x03 \x01(\bR\x11includePartitions\"\x92\x01\n" +
+	"\x13DescribeLagResponse\x12/\n" +
+	"\x06groups\x18\x01 \x03(\v2\x17.millstream.v1.GroupLagR\x06groups\x12.\n" +
+	"\x13history_interval_ms\x18\x02 \x01(\rR\x11historyIntervalMs\x12\x1a\n" +
+	"\bfailures\x18\x03 \x03(\tR\bfailures\"\xc5\x02\n" +
+	"\bGroupLag\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12/\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x19.millstream.v1.GroupStateR\x05state\x12!\n" +
+	"\fmember_count\x18\x03 \x01(\rR\vmemberCount\x12\x16\n" +
+	"\x06topics\x18\x04 \x03(\tR\x06topics\x12$\n" +
+	"\vlag_records\x18\x05 \x01(\x04H\x00R\n" +
+	"lagRecords\x88\x01\x01\x12\x1a\n" +
+	"\x06lag_ms\x18\x06 \x01(\x04H\x01R\x05lagMs\x88\x01\x01\x12\x18\n" +
+	"\ahistory\x18\a \x03(\x04R\ahistory\x12;\n" +
+	"\n" +
+	"partitions\x18\b \x03(\v2\x1b.millstream.v1.PartitionLagR\n" +
+	"partitionsB\x0e\n" +
+	"\f_lag_recordsB\t\n" +
+	"\a_lag_ms\"\xad\x02\n" +
+	"\fPartitionLag\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12)\n" +
+	"\x10committed_offset\x18\x03 \x01(\x04R\x0fcommittedOffset\x12.\n" +
+	"\x13commit_timestamp_ms\x18\x04 \x01(\x03R\x11commitTimestampMs\x12\"\n" +
+	"\n" +
+	"end_offset\x18\x05 \x01(\x04H\x00R\tendOffset\x88\x01\x01\x12$\n" +
+	"\vlag_records\x18\x06 \x01(\x04H\x01R\n" +
+	"lagRecords\x88\x01\x01\x12\x1a\n" +
+	"\x06lag_ms\x18\a \x01(\x04H\x02R\x05lagMs\x88\x01\x01B\r\n" +
+	"\v_end_offsetB\x0e\n" +
+	"\f_lag_recordsB\t\n" +
+	"\a_lag_ms\"/\n" +
 	"\x12DeleteGroupRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\"\x15\n" +
 	"\x13DeleteGroupResponse*\xef\x02\n" +
@@ -2757,7 +3141,7 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x11GROUP_STATE_EMPTY\x10\x01\x12\x19\n" +
 	"\x15GROUP_STATE_ASSIGNING\x10\x02\x12\x1b\n" +
 	"\x17GROUP_STATE_RECONCILING\x10\x03\x12\x16\n" +
-	"\x12GROUP_STATE_STABLE\x10\x042\xe5\x05\n" +
+	"\x12GROUP_STATE_STABLE\x10\x042\xc0\x06\n" +
 	"\x17GroupCoordinatorService\x12L\n" +
 	"\aSession\x12\x1d.millstream.v1.SessionRequest\x1a\x1e.millstream.v1.SessionResponse(\x010\x01\x12\\\n" +
 	"\fFetchOffsets\x12\".millstream.v1.FetchOffsetsRequest\x1a#.millstream.v1.FetchOffsetsResponse\"\x03\x90\x02\x01\x12Z\n" +
@@ -2766,7 +3150,8 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\rDeleteOffsets\x12#.millstream.v1.DeleteOffsetsRequest\x1a$.millstream.v1.DeleteOffsetsResponse\x12V\n" +
 	"\n" +
 	"ListGroups\x12 .millstream.v1.ListGroupsRequest\x1a!.millstream.v1.ListGroupsResponse\"\x03\x90\x02\x01\x12_\n" +
-	"\rDescribeGroup\x12#.millstream.v1.DescribeGroupRequest\x1a$.millstream.v1.DescribeGroupResponse\"\x03\x90\x02\x01\x12T\n" +
+	"\rDescribeGroup\x12#.millstream.v1.DescribeGroupRequest\x1a$.millstream.v1.DescribeGroupResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\vDescribeLag\x12!.millstream.v1.DescribeLagRequest\x1a\".millstream.v1.DescribeLagResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\vDeleteGroup\x12!.millstream.v1.DeleteGroupRequest\x1a\".millstream.v1.DeleteGroupResponseBG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
@@ -2783,7 +3168,7 @@ func file_millstream_v1_group_coordinator_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_group_coordinator_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_millstream_v1_group_coordinator_service_proto_goTypes = []any{
 	(AssignmentReason)(0),         // 0: millstream.v1.AssignmentReason
 	(GroupState)(0),               // 1: millstream.v1.GroupState
@@ -2818,11 +3203,15 @@ var file_millstream_v1_group_coordinator_service_proto_goTypes = []any{
 	(*DescribeGroupResponse)(nil), // 30: millstream.v1.DescribeGroupResponse
 	(*GroupChange)(nil),           // 31: millstream.v1.GroupChange
 	(*GroupMember)(nil),           // 32: millstream.v1.GroupMember
-	(*DeleteGroupRequest)(nil),    // 33: millstream.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 34: millstream.v1.DeleteGroupResponse
-	(ErrorReason)(0),              // 35: millstream.v1.ErrorReason
-	(RetryAdvice)(0),              // 36: millstream.v1.RetryAdvice
-	(*Position)(nil),              // 37: millstream.v1.Position
+	(*DescribeLagRequest)(nil),    // 33: millstream.v1.DescribeLagRequest
+	(*DescribeLagResponse)(nil),   // 34: millstream.v1.DescribeLagResponse
+	(*GroupLag)(nil),              // 35: millstream.v1.GroupLag
+	(*PartitionLag)(nil),          // 36: millstream.v1.PartitionLag
+	(*DeleteGroupRequest)(nil),    // 37: millstream.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),   // 38: millstream.v1.DeleteGroupResponse
+	(ErrorReason)(0),              // 39: millstream.v1.ErrorReason
+	(RetryAdvice)(0),              // 40: millstream.v1.RetryAdvice
+	(*Position)(nil),              // 41: millstream.v1.Position
 }
 var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	4,  // 0: millstream.v1.SessionRequest.join:type_name -> millstream.v1.Join
@@ -2842,15 +3231,15 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	15, // 14: millstream.v1.SessionCommit.offsets:type_name -> millstream.v1.OffsetCommit
 	16, // 15: millstream.v1.SessionCommitResult.results:type_name -> millstream.v1.OffsetCommitResult
 	14, // 16: millstream.v1.OffsetCommit.ranges:type_name -> millstream.v1.OffsetRange
-	35, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
-	36, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
+	39, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
+	40, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
 	5,  // 19: millstream.v1.FetchOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
 	19, // 20: millstream.v1.FetchOffsetsResponse.offsets:type_name -> millstream.v1.CommittedOffset
 	14, // 21: millstream.v1.CommittedOffset.ranges:type_name -> millstream.v1.OffsetRange
 	15, // 22: millstream.v1.CommitOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
 	16, // 23: millstream.v1.CommitOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
 	15, // 24: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	37, // 25: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
+	41, // 25: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
 	16, // 26: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
 	5,  // 27: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
 	1,  // 28: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
@@ -2862,27 +3251,32 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	0,  // 34: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
 	5,  // 35: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
 	5,  // 36: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
-	2,  // 37: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
-	17, // 38: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
-	20, // 39: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
-	22, // 40: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
-	24, // 41: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
-	26, // 42: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
-	29, // 43: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
-	33, // 44: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
-	3,  // 45: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
-	18, // 46: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
-	21, // 47: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
-	23, // 48: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
-	25, // 49: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
-	27, // 50: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
-	30, // 51: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
-	34, // 52: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
-	45, // [45:53] is the sub-list for method output_type
-	37, // [37:45] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	35, // 37: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
+	1,  // 38: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
+	36, // 39: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 40: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
+	17, // 41: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
+	20, // 42: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
+	22, // 43: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
+	24, // 44: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
+	26, // 45: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
+	29, // 46: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
+	33, // 47: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
+	37, // 48: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
+	3,  // 49: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
+	18, // 50: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
+	21, // 51: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
+	23, // 52: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
+	25, // 53: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
+	27, // 54: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
+	30, // 55: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
+	34, // 56: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
+	38, // 57: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
+	49, // [49:58] is the sub-list for method output_type
+	40, // [40:49] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_group_coordinator_service_proto_init() }
@@ -2909,13 +3303,15 @@ func file_millstream_v1_group_coordinator_service_proto_init() {
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[14].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_millstream_v1_group_coordinator_service_proto_msgTypes[33].OneofWrappers = []any{}
+	file_millstream_v1_group_coordinator_service_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_group_coordinator_service_proto_rawDesc), len(file_millstream_v1_group_coordinator_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

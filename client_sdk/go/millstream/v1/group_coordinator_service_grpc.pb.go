@@ -28,6 +28,7 @@ const (
 	GroupCoordinatorService_DeleteOffsets_FullMethodName = "/millstream.v1.GroupCoordinatorService/DeleteOffsets"
 	GroupCoordinatorService_ListGroups_FullMethodName    = "/millstream.v1.GroupCoordinatorService/ListGroups"
 	GroupCoordinatorService_DescribeGroup_FullMethodName = "/millstream.v1.GroupCoordinatorService/DescribeGroup"
+	GroupCoordinatorService_DescribeLag_FullMethodName   = "/millstream.v1.GroupCoordinatorService/DescribeLag"
 	GroupCoordinatorService_DeleteGroup_FullMethodName   = "/millstream.v1.GroupCoordinatorService/DeleteGroup"
 )
 
@@ -68,6 +69,9 @@ type GroupCoordinatorServiceClient interface {
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
+	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+	// the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+	DescribeLag(ctx context.Context, in *DescribeLagRequest, opts ...grpc.CallOption) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
 }
@@ -153,6 +157,16 @@ func (c *groupCoordinatorServiceClient) DescribeGroup(ctx context.Context, in *D
 	return out, nil
 }
 
+func (c *groupCoordinatorServiceClient) DescribeLag(ctx context.Context, in *DescribeLagRequest, opts ...grpc.CallOption) (*DescribeLagResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeLagResponse)
+	err := c.cc.Invoke(ctx, GroupCoordinatorService_DescribeLag_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *groupCoordinatorServiceClient) DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteGroupResponse)
@@ -200,6 +214,9 @@ type GroupCoordinatorServiceServer interface {
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
+	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+	// the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+	DescribeLag(context.Context, *DescribeLagRequest) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
 	mustEmbedUnimplementedGroupCoordinatorServiceServer()
@@ -232,6 +249,9 @@ func (UnimplementedGroupCoordinatorServiceServer) ListGroups(context.Context, *L
 }
 func (UnimplementedGroupCoordinatorServiceServer) DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeGroup not implemented")
+}
+func (UnimplementedGroupCoordinatorServiceServer) DescribeLag(context.Context, *DescribeLagRequest) (*DescribeLagResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeLag not implemented")
 }
 func (UnimplementedGroupCoordinatorServiceServer) DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteGroup not implemented")
@@ -373,6 +393,24 @@ func _GroupCoordinatorService_DescribeGroup_Handler(srv interface{}, ctx context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _GroupCoordinatorService_DescribeLag_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeLagRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupCoordinatorServiceServer).DescribeLag(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupCoordinatorService_DescribeLag_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupCoordinatorServiceServer).DescribeLag(ctx, req.(*DescribeLagRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _GroupCoordinatorService_DeleteGroup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteGroupRequest)
 	if err := dec(in); err != nil {
@@ -421,6 +459,10 @@ var GroupCoordinatorService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeGroup",
 			Handler:    _GroupCoordinatorService_DescribeGroup_Handler,
+		},
+		{
+			MethodName: "DescribeLag",
+			Handler:    _GroupCoordinatorService_DescribeLag_Handler,
 		},
 		{
 			MethodName: "DeleteGroup",

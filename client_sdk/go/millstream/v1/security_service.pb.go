@@ -464,6 +464,190 @@ func (x *DescribeCallerResponse) GetAuthorizationMode() string {
 	return ""
 }
 
+// The request of `DescribePermissions`.
+type DescribePermissionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names of topics; at most 1000.
+	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// Ids of groups; at most 1000.
+	Groups        []string `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribePermissionsRequest) Reset() {
+	*x = DescribePermissionsRequest{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribePermissionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribePermissionsRequest) ProtoMessage() {}
+
+func (x *DescribePermissionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribePermissionsRequest.ProtoReflect.Descriptor instead.
+func (*DescribePermissionsRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DescribePermissionsRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribePermissionsRequest) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// The operations that the caller may perform on one resource.
+type Permissions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The operations, including implied ones such as DESCRIBE, but never ALL. Unless authorization is enforced, this lists every
+	// operation.
+	Operations    []AclOperation `protobuf:"varint,1,rep,packed,name=operations,proto3,enum=millstream.v1.AclOperation" json:"operations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Permissions) Reset() {
+	*x = Permissions{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Permissions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Permissions) ProtoMessage() {}
+
+func (x *Permissions) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Permissions.ProtoReflect.Descriptor instead.
+func (*Permissions) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Permissions) GetOperations() []AclOperation {
+	if x != nil {
+		return x.Operations
+	}
+	return nil
+}
+
+// The response of `DescribePermissions`.
+type DescribePermissionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The operations on the cluster.
+	Cluster *Permissions `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// The operations that the ACLs allow on at least one possible topic name.
+	AnyTopic *Permissions `protobuf:"bytes,2,opt,name=any_topic,json=anyTopic,proto3" json:"any_topic,omitempty"`
+	// The operations that the ACLs allow on at least one possible group id.
+	AnyGroup *Permissions `protobuf:"bytes,3,opt,name=any_group,json=anyGroup,proto3" json:"any_group,omitempty"`
+	// The operations on each requested topic, in the order of the request.
+	Topics []*Permissions `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The operations on each requested group, in the order of the request.
+	Groups        []*Permissions `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribePermissionsResponse) Reset() {
+	*x = DescribePermissionsResponse{}
+	mi := &file_millstream_v1_security_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribePermissionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribePermissionsResponse) ProtoMessage() {}
+
+func (x *DescribePermissionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_security_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribePermissionsResponse.ProtoReflect.Descriptor instead.
+func (*DescribePermissionsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DescribePermissionsResponse) GetCluster() *Permissions {
+	if x != nil {
+		return x.Cluster
+	}
+	return nil
+}
+
+func (x *DescribePermissionsResponse) GetAnyTopic() *Permissions {
+	if x != nil {
+		return x.AnyTopic
+	}
+	return nil
+}
+
+func (x *DescribePermissionsResponse) GetAnyGroup() *Permissions {
+	if x != nil {
+		return x.AnyGroup
+	}
+	return nil
+}
+
+func (x *DescribePermissionsResponse) GetTopics() []*Permissions {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *DescribePermissionsResponse) GetGroups() []*Permissions {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // A password that the client has already hashed, as Kafka's tools do.
 type SaltedPassword struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -481,7 +665,7 @@ type SaltedPassword struct {
 
 func (x *SaltedPassword) Reset() {
 	*x = SaltedPassword{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[2]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +677,7 @@ func (x *SaltedPassword) String() string {
 func (*SaltedPassword) ProtoMessage() {}
 
 func (x *SaltedPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[2]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +690,7 @@ func (x *SaltedPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaltedPassword.ProtoReflect.Descriptor instead.
 func (*SaltedPassword) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{2}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SaltedPassword) GetMechanism() ScramMechanism {
@@ -554,7 +738,7 @@ type AlterUserRequest struct {
 
 func (x *AlterUserRequest) Reset() {
 	*x = AlterUserRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[3]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +750,7 @@ func (x *AlterUserRequest) String() string {
 func (*AlterUserRequest) ProtoMessage() {}
 
 func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[3]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +763,7 @@ func (x *AlterUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserRequest.ProtoReflect.Descriptor instead.
 func (*AlterUserRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{3}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AlterUserRequest) GetName() string {
@@ -621,7 +805,7 @@ type AlterUserResponse struct {
 
 func (x *AlterUserResponse) Reset() {
 	*x = AlterUserResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +817,7 @@ func (x *AlterUserResponse) String() string {
 func (*AlterUserResponse) ProtoMessage() {}
 
 func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +830,7 @@ func (x *AlterUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterUserResponse.ProtoReflect.Descriptor instead.
 func (*AlterUserResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{4}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AlterUserResponse) GetCreated() bool {
@@ -667,7 +851,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +863,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +876,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{5}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -713,7 +897,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -725,7 +909,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -738,7 +922,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteUserResponse) GetRevokedTokenIds() []string {
@@ -757,7 +941,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +953,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +966,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{10}
 }
 
 // The public parameters of a SCRAM credential.
@@ -798,7 +982,7 @@ type ScramCredentialInfo struct {
 
 func (x *ScramCredentialInfo) Reset() {
 	*x = ScramCredentialInfo{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +994,7 @@ func (x *ScramCredentialInfo) String() string {
 func (*ScramCredentialInfo) ProtoMessage() {}
 
 func (x *ScramCredentialInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +1007,7 @@ func (x *ScramCredentialInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredentialInfo.ProtoReflect.Descriptor instead.
 func (*ScramCredentialInfo) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScramCredentialInfo) GetMechanism() ScramMechanism {
@@ -853,7 +1037,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1049,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1062,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *User) GetName() string {
@@ -906,7 +1090,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1102,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1115,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -960,7 +1144,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1156,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1169,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Token) GetTokenId() string {
@@ -1038,7 +1222,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1234,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[12]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1247,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{12}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CreateTokenRequest) GetUser() string {
@@ -1100,7 +1284,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1112,7 +1296,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[13]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1125,7 +1309,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{13}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -1153,7 +1337,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1349,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[14]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1362,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{14}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RevokeTokenRequest) GetTokenId() string {
@@ -1197,7 +1381,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1393,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[15]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1406,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{15}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
 }
 
 // The request of `ListTokens`.
@@ -1234,7 +1418,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1430,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[16]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1443,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{16}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
 }
 
 // The response of `ListTokens`.
@@ -1273,7 +1457,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1469,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1482,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -1331,7 +1515,7 @@ type Acl struct {
 
 func (x *Acl) Reset() {
 	*x = Acl{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1527,7 @@ func (x *Acl) String() string {
 func (*Acl) ProtoMessage() {}
 
 func (x *Acl) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1540,7 @@ func (x *Acl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acl.ProtoReflect.Descriptor instead.
 func (*Acl) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Acl) GetPrincipal() string {
@@ -1419,7 +1603,7 @@ type CreateAclsRequest struct {
 
 func (x *CreateAclsRequest) Reset() {
 	*x = CreateAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1615,7 @@ func (x *CreateAclsRequest) String() string {
 func (*CreateAclsRequest) ProtoMessage() {}
 
 func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1628,7 @@ func (x *CreateAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsRequest.ProtoReflect.Descriptor instead.
 func (*CreateAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateAclsRequest) GetAcls() []*Acl {
@@ -1465,7 +1649,7 @@ type CreateAclsResponse struct {
 
 func (x *CreateAclsResponse) Reset() {
 	*x = CreateAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1477,7 +1661,7 @@ func (x *CreateAclsResponse) String() string {
 func (*CreateAclsResponse) ProtoMessage() {}
 
 func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1490,7 +1674,7 @@ func (x *CreateAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateAclsResponse.ProtoReflect.Descriptor instead.
 func (*CreateAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateAclsResponse) GetCreated() []*Acl {
@@ -1513,7 +1697,7 @@ type DeleteAclsRequest struct {
 
 func (x *DeleteAclsRequest) Reset() {
 	*x = DeleteAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1709,7 @@ func (x *DeleteAclsRequest) String() string {
 func (*DeleteAclsRequest) ProtoMessage() {}
 
 func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1722,7 @@ func (x *DeleteAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteAclsRequest) GetFilters() []*Acl {
@@ -1566,7 +1750,7 @@ type DeleteAclsResponse struct {
 
 func (x *DeleteAclsResponse) Reset() {
 	*x = DeleteAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1762,7 @@ func (x *DeleteAclsResponse) String() string {
 func (*DeleteAclsResponse) ProtoMessage() {}
 
 func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1775,7 @@ func (x *DeleteAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAclsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteAclsResponse) GetDeleted() []*Acl {
@@ -1612,7 +1796,7 @@ type ListAclsRequest struct {
 
 func (x *ListAclsRequest) Reset() {
 	*x = ListAclsRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1808,7 @@ func (x *ListAclsRequest) String() string {
 func (*ListAclsRequest) ProtoMessage() {}
 
 func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1821,7 @@ func (x *ListAclsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsRequest.ProtoReflect.Descriptor instead.
 func (*ListAclsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListAclsRequest) GetFilter() *Acl {
@@ -1658,7 +1842,7 @@ type ListAclsResponse struct {
 
 func (x *ListAclsResponse) Reset() {
 	*x = ListAclsResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1854,7 @@ func (x *ListAclsResponse) String() string {
 func (*ListAclsResponse) ProtoMessage() {}
 
 func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1867,7 @@ func (x *ListAclsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAclsResponse.ProtoReflect.Descriptor instead.
 func (*ListAclsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListAclsResponse) GetAcls() []*Acl {
@@ -1712,7 +1896,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +1908,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +1921,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -1792,7 +1976,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1988,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2001,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{26}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -1861,7 +2045,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +2057,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +2070,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{27}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -1916,7 +2100,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2112,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2125,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{28}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Quota) GetEntity() *QuotaEntity {
@@ -1975,7 +2159,7 @@ type AlterQuotasRequest struct {
 
 func (x *AlterQuotasRequest) Reset() {
 	*x = AlterQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2171,7 @@ func (x *AlterQuotasRequest) String() string {
 func (*AlterQuotasRequest) ProtoMessage() {}
 
 func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2184,7 @@ func (x *AlterQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasRequest.ProtoReflect.Descriptor instead.
 func (*AlterQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{29}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AlterQuotasRequest) GetEntity() *QuotaEntity {
@@ -2040,7 +2224,7 @@ type AlterQuotasResponse struct {
 
 func (x *AlterQuotasResponse) Reset() {
 	*x = AlterQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2236,7 @@ func (x *AlterQuotasResponse) String() string {
 func (*AlterQuotasResponse) ProtoMessage() {}
 
 func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2249,7 @@ func (x *AlterQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQuotasResponse.ProtoReflect.Descriptor instead.
 func (*AlterQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{30}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{33}
 }
 
 // The request of `ListQuotas`.
@@ -2077,7 +2261,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2273,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2286,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{34}
 }
 
 // The response of `ListQuotas`.
@@ -2116,7 +2300,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2312,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_security_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_security_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2325,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_security_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*Quota {
@@ -2164,7 +2348,20 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"super_user\x18\x03 \x01(\bR\tsuperUser\x12\"\n" +
 	"\rexpires_at_ms\x18\x04 \x01(\x03R\vexpiresAtMs\x12/\n" +
 	"\x13authentication_mode\x18\x05 \x01(\tR\x12authenticationMode\x12-\n" +
-	"\x12authorization_mode\x18\x06 \x01(\tR\x11authorizationMode\"\xaf\x01\n" +
+	"\x12authorization_mode\x18\x06 \x01(\tR\x11authorizationMode\"L\n" +
+	"\x1aDescribePermissionsRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x16\n" +
+	"\x06groups\x18\x02 \x03(\tR\x06groups\"J\n" +
+	"\vPermissions\x12;\n" +
+	"\n" +
+	"operations\x18\x01 \x03(\x0e2\x1b.millstream.v1.AclOperationR\n" +
+	"operations\"\xad\x02\n" +
+	"\x1bDescribePermissionsResponse\x124\n" +
+	"\acluster\x18\x01 \x01(\v2\x1a.millstream.v1.PermissionsR\acluster\x127\n" +
+	"\tany_topic\x18\x02 \x01(\v2\x1a.millstream.v1.PermissionsR\banyTopic\x127\n" +
+	"\tany_group\x18\x03 \x01(\v2\x1a.millstream.v1.PermissionsR\banyGroup\x122\n" +
+	"\x06topics\x18\x04 \x03(\v2\x1a.millstream.v1.PermissionsR\x06topics\x122\n" +
+	"\x06groups\x18\x05 \x03(\v2\x1a.millstream.v1.PermissionsR\x06groups\"\xaf\x01\n" +
 	"\x0eSaltedPassword\x12;\n" +
 	"\tmechanism\x18\x01 \x01(\x0e2\x1d.millstream.v1.ScramMechanismR\tmechanism\x12\x1e\n" +
 	"\n" +
@@ -2304,9 +2501,10 @@ const file_millstream_v1_security_service_proto_rawDesc = "" +
 	"\rAclPermission\x12\x1e\n" +
 	"\x1aACL_PERMISSION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ACL_PERMISSION_DENY\x10\x02\x12\x18\n" +
-	"\x14ACL_PERMISSION_ALLOW\x10\x032\xf2\b\n" +
+	"\x14ACL_PERMISSION_ALLOW\x10\x032\xe5\t\n" +
 	"\x0fSecurityService\x12b\n" +
-	"\x0eDescribeCaller\x12$.millstream.v1.DescribeCallerRequest\x1a%.millstream.v1.DescribeCallerResponse\"\x03\x90\x02\x01\x12N\n" +
+	"\x0eDescribeCaller\x12$.millstream.v1.DescribeCallerRequest\x1a%.millstream.v1.DescribeCallerResponse\"\x03\x90\x02\x01\x12q\n" +
+	"\x13DescribePermissions\x12).millstream.v1.DescribePermissionsRequest\x1a*.millstream.v1.DescribePermissionsResponse\"\x03\x90\x02\x01\x12N\n" +
 	"\tAlterUser\x12\x1f.millstream.v1.AlterUserRequest\x1a .millstream.v1.AlterUserResponse\x12Q\n" +
 	"\n" +
 	"DeleteUser\x12 .millstream.v1.DeleteUserRequest\x1a!.millstream.v1.DeleteUserResponse\x12S\n" +
@@ -2339,107 +2537,118 @@ func file_millstream_v1_security_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_security_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_millstream_v1_security_service_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_millstream_v1_security_service_proto_goTypes = []any{
-	(ScramMechanism)(0),            // 0: millstream.v1.ScramMechanism
-	(AclResourceType)(0),           // 1: millstream.v1.AclResourceType
-	(AclPatternType)(0),            // 2: millstream.v1.AclPatternType
-	(AclOperation)(0),              // 3: millstream.v1.AclOperation
-	(AclPermission)(0),             // 4: millstream.v1.AclPermission
-	(*DescribeCallerRequest)(nil),  // 5: millstream.v1.DescribeCallerRequest
-	(*DescribeCallerResponse)(nil), // 6: millstream.v1.DescribeCallerResponse
-	(*SaltedPassword)(nil),         // 7: millstream.v1.SaltedPassword
-	(*AlterUserRequest)(nil),       // 8: millstream.v1.AlterUserRequest
-	(*AlterUserResponse)(nil),      // 9: millstream.v1.AlterUserResponse
-	(*DeleteUserRequest)(nil),      // 10: millstream.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),     // 11: millstream.v1.DeleteUserResponse
-	(*ListUsersRequest)(nil),       // 12: millstream.v1.ListUsersRequest
-	(*ScramCredentialInfo)(nil),    // 13: millstream.v1.ScramCredentialInfo
-	(*User)(nil),                   // 14: millstream.v1.User
-	(*ListUsersResponse)(nil),      // 15: millstream.v1.ListUsersResponse
-	(*Token)(nil),                  // 16: millstream.v1.Token
-	(*CreateTokenRequest)(nil),     // 17: millstream.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),    // 18: millstream.v1.CreateTokenResponse
-	(*RevokeTokenRequest)(nil),     // 19: millstream.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),    // 20: millstream.v1.RevokeTokenResponse
-	(*ListTokensRequest)(nil),      // 21: millstream.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),     // 22: millstream.v1.ListTokensResponse
-	(*Acl)(nil),                    // 23: millstream.v1.Acl
-	(*CreateAclsRequest)(nil),      // 24: millstream.v1.CreateAclsRequest
-	(*CreateAclsResponse)(nil),     // 25: millstream.v1.CreateAclsResponse
-	(*DeleteAclsRequest)(nil),      // 26: millstream.v1.DeleteAclsRequest
-	(*DeleteAclsResponse)(nil),     // 27: millstream.v1.DeleteAclsResponse
-	(*ListAclsRequest)(nil),        // 28: millstream.v1.ListAclsRequest
-	(*ListAclsResponse)(nil),       // 29: millstream.v1.ListAclsResponse
-	(*CheckAccessRequest)(nil),     // 30: millstream.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil),    // 31: millstream.v1.CheckAccessResponse
-	(*QuotaEntity)(nil),            // 32: millstream.v1.QuotaEntity
-	(*Quota)(nil),                  // 33: millstream.v1.Quota
-	(*AlterQuotasRequest)(nil),     // 34: millstream.v1.AlterQuotasRequest
-	(*AlterQuotasResponse)(nil),    // 35: millstream.v1.AlterQuotasResponse
-	(*ListQuotasRequest)(nil),      // 36: millstream.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),     // 37: millstream.v1.ListQuotasResponse
-	nil,                            // 38: millstream.v1.Quota.LimitsEntry
-	nil,                            // 39: millstream.v1.AlterQuotasRequest.SetEntry
+	(ScramMechanism)(0),                 // 0: millstream.v1.ScramMechanism
+	(AclResourceType)(0),                // 1: millstream.v1.AclResourceType
+	(AclPatternType)(0),                 // 2: millstream.v1.AclPatternType
+	(AclOperation)(0),                   // 3: millstream.v1.AclOperation
+	(AclPermission)(0),                  // 4: millstream.v1.AclPermission
+	(*DescribeCallerRequest)(nil),       // 5: millstream.v1.DescribeCallerRequest
+	(*DescribeCallerResponse)(nil),      // 6: millstream.v1.DescribeCallerResponse
+	(*DescribePermissionsRequest)(nil),  // 7: millstream.v1.DescribePermissionsRequest
+	(*Permissions)(nil),                 // 8: millstream.v1.Permissions
+	(*DescribePermissionsResponse)(nil), // 9: millstream.v1.DescribePermissionsResponse
+	(*SaltedPassword)(nil),              // 10: millstream.v1.SaltedPassword
+	(*AlterUserRequest)(nil),            // 11: millstream.v1.AlterUserRequest
+	(*AlterUserResponse)(nil),           // 12: millstream.v1.AlterUserResponse
+	(*DeleteUserRequest)(nil),           // 13: millstream.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),          // 14: millstream.v1.DeleteUserResponse
+	(*ListUsersRequest)(nil),            // 15: millstream.v1.ListUsersRequest
+	(*ScramCredentialInfo)(nil),         // 16: millstream.v1.ScramCredentialInfo
+	(*User)(nil),                        // 17: millstream.v1.User
+	(*ListUsersResponse)(nil),           // 18: millstream.v1.ListUsersResponse
+	(*Token)(nil),                       // 19: millstream.v1.Token
+	(*CreateTokenRequest)(nil),          // 20: millstream.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),         // 21: millstream.v1.CreateTokenResponse
+	(*RevokeTokenRequest)(nil),          // 22: millstream.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),         // 23: millstream.v1.RevokeTokenResponse
+	(*ListTokensRequest)(nil),           // 24: millstream.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),          // 25: millstream.v1.ListTokensResponse
+	(*Acl)(nil),                         // 26: millstream.v1.Acl
+	(*CreateAclsRequest)(nil),           // 27: millstream.v1.CreateAclsRequest
+	(*CreateAclsResponse)(nil),          // 28: millstream.v1.CreateAclsResponse
+	(*DeleteAclsRequest)(nil),           // 29: millstream.v1.DeleteAclsRequest
+	(*DeleteAclsResponse)(nil),          // 30: millstream.v1.DeleteAclsResponse
+	(*ListAclsRequest)(nil),             // 31: millstream.v1.ListAclsRequest
+	(*ListAclsResponse)(nil),            // 32: millstream.v1.ListAclsResponse
+	(*CheckAccessRequest)(nil),          // 33: millstream.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),         // 34: millstream.v1.CheckAccessResponse
+	(*QuotaEntity)(nil),                 // 35: millstream.v1.QuotaEntity
+	(*Quota)(nil),                       // 36: millstream.v1.Quota
+	(*AlterQuotasRequest)(nil),          // 37: millstream.v1.AlterQuotasRequest
+	(*AlterQuotasResponse)(nil),         // 38: millstream.v1.AlterQuotasResponse
+	(*ListQuotasRequest)(nil),           // 39: millstream.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),          // 40: millstream.v1.ListQuotasResponse
+	nil,                                 // 41: millstream.v1.Quota.LimitsEntry
+	nil,                                 // 42: millstream.v1.AlterQuotasRequest.SetEntry
 }
 var file_millstream_v1_security_service_proto_depIdxs = []int32{
-	0,  // 0: millstream.v1.SaltedPassword.mechanism:type_name -> millstream.v1.ScramMechanism
-	7,  // 1: millstream.v1.AlterUserRequest.salted_passwords:type_name -> millstream.v1.SaltedPassword
-	0,  // 2: millstream.v1.AlterUserRequest.deleted_mechanisms:type_name -> millstream.v1.ScramMechanism
-	0,  // 3: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
-	13, // 4: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
-	14, // 5: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
-	16, // 6: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
-	16, // 7: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
-	1,  // 8: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
-	2,  // 9: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
-	3,  // 10: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
-	4,  // 11: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
-	23, // 12: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
-	23, // 13: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
-	23, // 14: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
-	23, // 15: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
-	23, // 16: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
-	23, // 17: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
-	3,  // 18: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
-	1,  // 19: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
-	23, // 20: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
-	32, // 21: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
-	38, // 22: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
-	32, // 23: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
-	39, // 24: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
-	33, // 25: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
-	5,  // 26: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
-	8,  // 27: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
-	10, // 28: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
-	12, // 29: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
-	17, // 30: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
-	19, // 31: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
-	21, // 32: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
-	24, // 33: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
-	26, // 34: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
-	28, // 35: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
-	30, // 36: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
-	34, // 37: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
-	36, // 38: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
-	6,  // 39: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
-	9,  // 40: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
-	11, // 41: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
-	15, // 42: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
-	18, // 43: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
-	20, // 44: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
-	22, // 45: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
-	25, // 46: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
-	27, // 47: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
-	29, // 48: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
-	31, // 49: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
-	35, // 50: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
-	37, // 51: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
-	39, // [39:52] is the sub-list for method output_type
-	26, // [26:39] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	3,  // 0: millstream.v1.Permissions.operations:type_name -> millstream.v1.AclOperation
+	8,  // 1: millstream.v1.DescribePermissionsResponse.cluster:type_name -> millstream.v1.Permissions
+	8,  // 2: millstream.v1.DescribePermissionsResponse.any_topic:type_name -> millstream.v1.Permissions
+	8,  // 3: millstream.v1.DescribePermissionsResponse.any_group:type_name -> millstream.v1.Permissions
+	8,  // 4: millstream.v1.DescribePermissionsResponse.topics:type_name -> millstream.v1.Permissions
+	8,  // 5: millstream.v1.DescribePermissionsResponse.groups:type_name -> millstream.v1.Permissions
+	0,  // 6: millstream.v1.SaltedPassword.mechanism:type_name -> millstream.v1.ScramMechanism
+	10, // 7: millstream.v1.AlterUserRequest.salted_passwords:type_name -> millstream.v1.SaltedPassword
+	0,  // 8: millstream.v1.AlterUserRequest.deleted_mechanisms:type_name -> millstream.v1.ScramMechanism
+	0,  // 9: millstream.v1.ScramCredentialInfo.mechanism:type_name -> millstream.v1.ScramMechanism
+	16, // 10: millstream.v1.User.credentials:type_name -> millstream.v1.ScramCredentialInfo
+	17, // 11: millstream.v1.ListUsersResponse.users:type_name -> millstream.v1.User
+	19, // 12: millstream.v1.CreateTokenResponse.token:type_name -> millstream.v1.Token
+	19, // 13: millstream.v1.ListTokensResponse.tokens:type_name -> millstream.v1.Token
+	1,  // 14: millstream.v1.Acl.resource_type:type_name -> millstream.v1.AclResourceType
+	2,  // 15: millstream.v1.Acl.pattern_type:type_name -> millstream.v1.AclPatternType
+	3,  // 16: millstream.v1.Acl.operation:type_name -> millstream.v1.AclOperation
+	4,  // 17: millstream.v1.Acl.permission:type_name -> millstream.v1.AclPermission
+	26, // 18: millstream.v1.CreateAclsRequest.acls:type_name -> millstream.v1.Acl
+	26, // 19: millstream.v1.CreateAclsResponse.created:type_name -> millstream.v1.Acl
+	26, // 20: millstream.v1.DeleteAclsRequest.filters:type_name -> millstream.v1.Acl
+	26, // 21: millstream.v1.DeleteAclsResponse.deleted:type_name -> millstream.v1.Acl
+	26, // 22: millstream.v1.ListAclsRequest.filter:type_name -> millstream.v1.Acl
+	26, // 23: millstream.v1.ListAclsResponse.acls:type_name -> millstream.v1.Acl
+	3,  // 24: millstream.v1.CheckAccessRequest.operation:type_name -> millstream.v1.AclOperation
+	1,  // 25: millstream.v1.CheckAccessRequest.resource_type:type_name -> millstream.v1.AclResourceType
+	26, // 26: millstream.v1.CheckAccessResponse.acl:type_name -> millstream.v1.Acl
+	35, // 27: millstream.v1.Quota.entity:type_name -> millstream.v1.QuotaEntity
+	41, // 28: millstream.v1.Quota.limits:type_name -> millstream.v1.Quota.LimitsEntry
+	35, // 29: millstream.v1.AlterQuotasRequest.entity:type_name -> millstream.v1.QuotaEntity
+	42, // 30: millstream.v1.AlterQuotasRequest.set:type_name -> millstream.v1.AlterQuotasRequest.SetEntry
+	36, // 31: millstream.v1.ListQuotasResponse.quotas:type_name -> millstream.v1.Quota
+	5,  // 32: millstream.v1.SecurityService.DescribeCaller:input_type -> millstream.v1.DescribeCallerRequest
+	7,  // 33: millstream.v1.SecurityService.DescribePermissions:input_type -> millstream.v1.DescribePermissionsRequest
+	11, // 34: millstream.v1.SecurityService.AlterUser:input_type -> millstream.v1.AlterUserRequest
+	13, // 35: millstream.v1.SecurityService.DeleteUser:input_type -> millstream.v1.DeleteUserRequest
+	15, // 36: millstream.v1.SecurityService.ListUsers:input_type -> millstream.v1.ListUsersRequest
+	20, // 37: millstream.v1.SecurityService.CreateToken:input_type -> millstream.v1.CreateTokenRequest
+	22, // 38: millstream.v1.SecurityService.RevokeToken:input_type -> millstream.v1.RevokeTokenRequest
+	24, // 39: millstream.v1.SecurityService.ListTokens:input_type -> millstream.v1.ListTokensRequest
+	27, // 40: millstream.v1.SecurityService.CreateAcls:input_type -> millstream.v1.CreateAclsRequest
+	29, // 41: millstream.v1.SecurityService.DeleteAcls:input_type -> millstream.v1.DeleteAclsRequest
+	31, // 42: millstream.v1.SecurityService.ListAcls:input_type -> millstream.v1.ListAclsRequest
+	33, // 43: millstream.v1.SecurityService.CheckAccess:input_type -> millstream.v1.CheckAccessRequest
+	37, // 44: millstream.v1.SecurityService.AlterQuotas:input_type -> millstream.v1.AlterQuotasRequest
+	39, // 45: millstream.v1.SecurityService.ListQuotas:input_type -> millstream.v1.ListQuotasRequest
+	6,  // 46: millstream.v1.SecurityService.DescribeCaller:output_type -> millstream.v1.DescribeCallerResponse
+	9,  // 47: millstream.v1.SecurityService.DescribePermissions:output_type -> millstream.v1.DescribePermissionsResponse
+	12, // 48: millstream.v1.SecurityService.AlterUser:output_type -> millstream.v1.AlterUserResponse
+	14, // 49: millstream.v1.SecurityService.DeleteUser:output_type -> millstream.v1.DeleteUserResponse
+	18, // 50: millstream.v1.SecurityService.ListUsers:output_type -> millstream.v1.ListUsersResponse
+	21, // 51: millstream.v1.SecurityService.CreateToken:output_type -> millstream.v1.CreateTokenResponse
+	23, // 52: millstream.v1.SecurityService.RevokeToken:output_type -> millstream.v1.RevokeTokenResponse
+	25, // 53: millstream.v1.SecurityService.ListTokens:output_type -> millstream.v1.ListTokensResponse
+	28, // 54: millstream.v1.SecurityService.CreateAcls:output_type -> millstream.v1.CreateAclsResponse
+	30, // 55: millstream.v1.SecurityService.DeleteAcls:output_type -> millstream.v1.DeleteAclsResponse
+	32, // 56: millstream.v1.SecurityService.ListAcls:output_type -> millstream.v1.ListAclsResponse
+	34, // 57: millstream.v1.SecurityService.CheckAccess:output_type -> millstream.v1.CheckAccessResponse
+	38, // 58: millstream.v1.SecurityService.AlterQuotas:output_type -> millstream.v1.AlterQuotasResponse
+	40, // 59: millstream.v1.SecurityService.ListQuotas:output_type -> millstream.v1.ListQuotasResponse
+	46, // [46:60] is the sub-list for method output_type
+	32, // [32:46] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_security_service_proto_init() }
@@ -2447,14 +2656,14 @@ func file_millstream_v1_security_service_proto_init() {
 	if File_millstream_v1_security_service_proto != nil {
 		return
 	}
-	file_millstream_v1_security_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_millstream_v1_security_service_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_security_service_proto_rawDesc), len(file_millstream_v1_security_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   35,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

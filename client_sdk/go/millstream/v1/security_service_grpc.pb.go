@@ -21,19 +21,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SecurityService_DescribeCaller_FullMethodName = "/millstream.v1.SecurityService/DescribeCaller"
-	SecurityService_AlterUser_FullMethodName      = "/millstream.v1.SecurityService/AlterUser"
-	SecurityService_DeleteUser_FullMethodName     = "/millstream.v1.SecurityService/DeleteUser"
-	SecurityService_ListUsers_FullMethodName      = "/millstream.v1.SecurityService/ListUsers"
-	SecurityService_CreateToken_FullMethodName    = "/millstream.v1.SecurityService/CreateToken"
-	SecurityService_RevokeToken_FullMethodName    = "/millstream.v1.SecurityService/RevokeToken"
-	SecurityService_ListTokens_FullMethodName     = "/millstream.v1.SecurityService/ListTokens"
-	SecurityService_CreateAcls_FullMethodName     = "/millstream.v1.SecurityService/CreateAcls"
-	SecurityService_DeleteAcls_FullMethodName     = "/millstream.v1.SecurityService/DeleteAcls"
-	SecurityService_ListAcls_FullMethodName       = "/millstream.v1.SecurityService/ListAcls"
-	SecurityService_CheckAccess_FullMethodName    = "/millstream.v1.SecurityService/CheckAccess"
-	SecurityService_AlterQuotas_FullMethodName    = "/millstream.v1.SecurityService/AlterQuotas"
-	SecurityService_ListQuotas_FullMethodName     = "/millstream.v1.SecurityService/ListQuotas"
+	SecurityService_DescribeCaller_FullMethodName      = "/millstream.v1.SecurityService/DescribeCaller"
+	SecurityService_DescribePermissions_FullMethodName = "/millstream.v1.SecurityService/DescribePermissions"
+	SecurityService_AlterUser_FullMethodName           = "/millstream.v1.SecurityService/AlterUser"
+	SecurityService_DeleteUser_FullMethodName          = "/millstream.v1.SecurityService/DeleteUser"
+	SecurityService_ListUsers_FullMethodName           = "/millstream.v1.SecurityService/ListUsers"
+	SecurityService_CreateToken_FullMethodName         = "/millstream.v1.SecurityService/CreateToken"
+	SecurityService_RevokeToken_FullMethodName         = "/millstream.v1.SecurityService/RevokeToken"
+	SecurityService_ListTokens_FullMethodName          = "/millstream.v1.SecurityService/ListTokens"
+	SecurityService_CreateAcls_FullMethodName          = "/millstream.v1.SecurityService/CreateAcls"
+	SecurityService_DeleteAcls_FullMethodName          = "/millstream.v1.SecurityService/DeleteAcls"
+	SecurityService_ListAcls_FullMethodName            = "/millstream.v1.SecurityService/ListAcls"
+	SecurityService_CheckAccess_FullMethodName         = "/millstream.v1.SecurityService/CheckAccess"
+	SecurityService_AlterQuotas_FullMethodName         = "/millstream.v1.SecurityService/AlterQuotas"
+	SecurityService_ListQuotas_FullMethodName          = "/millstream.v1.SecurityService/ListQuotas"
 )
 
 // SecurityServiceClient is the client API for SecurityService service.
@@ -46,6 +47,9 @@ const (
 type SecurityServiceClient interface {
 	// Returns the principal that the node sees for this call. It needs no permission.
 	DescribeCaller(ctx context.Context, in *DescribeCallerRequest, opts ...grpc.CallOption) (*DescribeCallerResponse, error)
+	// Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+	// its response does not depend on whether the named resources exist.
+	DescribePermissions(ctx context.Context, in *DescribePermissionsRequest, opts ...grpc.CallOption) (*DescribePermissionsResponse, error)
 	// Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access.
 	AlterUser(ctx context.Context, in *AlterUserRequest, opts ...grpc.CallOption) (*AlterUserResponse, error)
 	// Deletes the passwords and the API tokens of a user. The user's ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
@@ -84,6 +88,16 @@ func (c *securityServiceClient) DescribeCaller(ctx context.Context, in *Describe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeCallerResponse)
 	err := c.cc.Invoke(ctx, SecurityService_DescribeCaller_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *securityServiceClient) DescribePermissions(ctx context.Context, in *DescribePermissionsRequest, opts ...grpc.CallOption) (*DescribePermissionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribePermissionsResponse)
+	err := c.cc.Invoke(ctx, SecurityService_DescribePermissions_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -220,6 +234,9 @@ func (c *securityServiceClient) ListQuotas(ctx context.Context, in *ListQuotasRe
 type SecurityServiceServer interface {
 	// Returns the principal that the node sees for this call. It needs no permission.
 	DescribeCaller(context.Context, *DescribeCallerRequest) (*DescribeCallerResponse, error)
+	// Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+	// its response does not depend on whether the named resources exist.
+	DescribePermissions(context.Context, *DescribePermissionsRequest) (*DescribePermissionsResponse, error)
 	// Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access.
 	AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error)
 	// Deletes the passwords and the API tokens of a user. The user's ACLs and quotas remain. Fails with UNKNOWN_CREDENTIAL.
@@ -256,6 +273,9 @@ type UnimplementedSecurityServiceServer struct{}
 
 func (UnimplementedSecurityServiceServer) DescribeCaller(context.Context, *DescribeCallerRequest) (*DescribeCallerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeCaller not implemented")
+}
+func (UnimplementedSecurityServiceServer) DescribePermissions(context.Context, *DescribePermissionsRequest) (*DescribePermissionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribePermissions not implemented")
 }
 func (UnimplementedSecurityServiceServer) AlterUser(context.Context, *AlterUserRequest) (*AlterUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AlterUser not implemented")
@@ -328,6 +348,24 @@ func _SecurityService_DescribeCaller_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(SecurityServiceServer).DescribeCaller(ctx, req.(*DescribeCallerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SecurityService_DescribePermissions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribePermissionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServiceServer).DescribePermissions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SecurityService_DescribePermissions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServiceServer).DescribePermissions(ctx, req.(*DescribePermissionsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -558,6 +596,10 @@ var SecurityService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeCaller",
 			Handler:    _SecurityService_DescribeCaller_Handler,
+		},
+		{
+			MethodName: "DescribePermissions",
+			Handler:    _SecurityService_DescribePermissions_Handler,
 		},
 		{
 			MethodName: "AlterUser",

@@ -865,8 +865,11 @@ class ResetOffsetsRequest(_message.Message):
     OFFSETS_FIELD_NUMBER: _builtins.int
     TO_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
+    VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id of the group."""
+    validate_only: _builtins.bool
+    """Return the results without changing any offset. This also works while the group has members."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommit]:
         """The new offsets."""
@@ -888,10 +891,11 @@ class ResetOffsetsRequest(_message.Message):
         offsets: _abc.Iterable[Global___OffsetCommit] | None = ...,
         to: _broker_service_pb2.Position | None = ...,
         topics: _abc.Iterable[_builtins.str] | None = ...,
+        validate_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["to", b"to"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "offsets", b"offsets", "to", b"to", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "offsets", b"offsets", "to", b"to", "topics", b"topics", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1227,6 +1231,196 @@ class GroupMember(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GroupMember: _TypeAlias = GroupMember  # noqa: Y015
+
+@_typing.final
+class DescribeLagRequest(_message.Message):
+    """The groups whose lag to describe."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_IDS_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Describe only the groups that subscribe to this topic or have committed offsets in it, and only their lag in it. Empty: all
+    topics.
+    """
+    include_partitions: _builtins.bool
+    """Also describe each partition."""
+    @_builtins.property
+    def group_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of the groups. A group that does not exist is omitted. Empty: all groups that the caller may describe."""
+
+    def __init__(
+        self,
+        *,
+        group_ids: _abc.Iterable[_builtins.str] | None = ...,
+        topic: _builtins.str = ...,
+        include_partitions: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_ids", b"group_ids", "include_partitions", b"include_partitions", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DescribeLagRequest: _TypeAlias = DescribeLagRequest  # noqa: Y015
+
+@_typing.final
+class DescribeLagResponse(_message.Message):
+    """The lag of groups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    HISTORY_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    FAILURES_FIELD_NUMBER: _builtins.int
+    history_interval_ms: _builtins.int
+    """The time between two values of `GroupLag.history`, milliseconds."""
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupLag]:
+        """The groups, sorted by id."""
+
+    @_builtins.property
+    def failures(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each coordinator whose groups are missing from this response."""
+
+    def __init__(
+        self,
+        *,
+        groups: _abc.Iterable[Global___GroupLag] | None = ...,
+        history_interval_ms: _builtins.int = ...,
+        failures: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failures", b"failures", "groups", b"groups", "history_interval_ms", b"history_interval_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DescribeLagResponse: _TypeAlias = DescribeLagResponse  # noqa: Y015
+
+@_typing.final
+class GroupLag(_message.Message):
+    """The lag of one group, in the topics that the caller may describe."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    MEMBER_COUNT_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    LAG_RECORDS_FIELD_NUMBER: _builtins.int
+    LAG_MS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    group_id: _builtins.str
+    """Id."""
+    state: Global___GroupState.ValueType
+    """State."""
+    member_count: _builtins.int
+    """Number of members."""
+    lag_records: _builtins.int
+    """The sum of the partitions' `lag_records`. Unset: the lag of no partition is known."""
+    lag_ms: _builtins.int
+    """The largest `lag_ms` of any partition. Unset in the same case."""
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names of the topics that the group subscribes to or has committed offsets in, sorted."""
+
+    @_builtins.property
+    def history(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The values of `lag_records` during the last ten minutes, or since the coordinator loaded the group, oldest first."""
+
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionLag]:
+        """The partitions with a committed offset, sorted by topic and number. Set only with `include_partitions`."""
+
+    def __init__(
+        self,
+        *,
+        group_id: _builtins.str = ...,
+        state: Global___GroupState.ValueType = ...,
+        member_count: _builtins.int = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+        lag_records: _builtins.int | None = ...,
+        lag_ms: _builtins.int | None = ...,
+        history: _abc.Iterable[_builtins.int] | None = ...,
+        partitions: _abc.Iterable[Global___PartitionLag] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "lag_ms", b"lag_ms", "lag_records", b"lag_records"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "group_id", b"group_id", "history", b"history", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "member_count", b"member_count", "partitions", b"partitions", "state", b"state", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__lag_ms: _TypeAlias = _typing.Literal["lag_ms"]  # noqa: Y015
+    _WhichOneofArgType__lag_ms: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms"]  # noqa: Y015
+    _WhichOneofReturnType__lag_records: _TypeAlias = _typing.Literal["lag_records"]  # noqa: Y015
+    _WhichOneofArgType__lag_records: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_ms) -> _WhichOneofReturnType__lag_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
+
+Global___GroupLag: _TypeAlias = GroupLag  # noqa: Y015
+
+@_typing.final
+class PartitionLag(_message.Message):
+    """The lag of a group in one partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    COMMITTED_OFFSET_FIELD_NUMBER: _builtins.int
+    COMMIT_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    LAG_RECORDS_FIELD_NUMBER: _builtins.int
+    LAG_MS_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Name of the topic."""
+    partition: _builtins.int
+    """Partition number."""
+    committed_offset: _builtins.int
+    """The committed offset."""
+    commit_timestamp_ms: _builtins.int
+    """Time of the commit, milliseconds since 1970 UTC."""
+    end_offset: _builtins.int
+    """The high watermark. Unset: the partition's leader has not responded."""
+    lag_records: _builtins.int
+    """Number of records at or after the committed offset. Unset in the same case."""
+    lag_ms: _builtins.int
+    """Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
+    same case.
+    """
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        partition: _builtins.int = ...,
+        committed_offset: _builtins.int = ...,
+        commit_timestamp_ms: _builtins.int = ...,
+        end_offset: _builtins.int | None = ...,
+        lag_records: _builtins.int | None = ...,
+        lag_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "end_offset", b"end_offset", "lag_ms", b"lag_ms", "lag_records", b"lag_records"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "commit_timestamp_ms", b"commit_timestamp_ms", "committed_offset", b"committed_offset", "end_offset", b"end_offset", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
+    _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__lag_ms: _TypeAlias = _typing.Literal["lag_ms"]  # noqa: Y015
+    _WhichOneofArgType__lag_ms: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms"]  # noqa: Y015
+    _WhichOneofReturnType__lag_records: _TypeAlias = _typing.Literal["lag_records"]  # noqa: Y015
+    _WhichOneofArgType__lag_records: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_ms) -> _WhichOneofReturnType__lag_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
+
+Global___PartitionLag: _TypeAlias = PartitionLag  # noqa: Y015
 
 @_typing.final
 class DeleteGroupRequest(_message.Message):

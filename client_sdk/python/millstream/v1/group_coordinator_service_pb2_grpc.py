@@ -75,6 +75,11 @@ class GroupCoordinatorServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupResponse.FromString,
                 _registered_method=True)
+        self.DescribeLag = channel.unary_unary(
+                '/millstream.v1.GroupCoordinatorService/DescribeLag',
+                request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagResponse.FromString,
+                _registered_method=True)
         self.DeleteGroup = channel.unary_unary(
                 '/millstream.v1.GroupCoordinatorService/DeleteGroup',
                 request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DeleteGroupRequest.SerializeToString,
@@ -152,6 +157,14 @@ class GroupCoordinatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DescribeLag(self, request, context):
+        """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+        the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteGroup(self, request, context):
         """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
         """
@@ -196,6 +209,11 @@ def add_GroupCoordinatorServiceServicer_to_server(servicer, server):
                     servicer.DescribeGroup,
                     request_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupResponse.SerializeToString,
+            ),
+            'DescribeLag': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeLag,
+                    request_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagResponse.SerializeToString,
             ),
             'DeleteGroup': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteGroup,
@@ -398,6 +416,33 @@ class GroupCoordinatorService(object):
             '/millstream.v1.GroupCoordinatorService/DescribeGroup',
             millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupRequest.SerializeToString,
             millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeGroupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeLag(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.GroupCoordinatorService/DescribeLag',
+            millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagRequest.SerializeToString,
+            millstream_dot_v1_dot_group__coordinator__service__pb2.DescribeLagResponse.FromString,
             options,
             channel_credentials,
             insecure,

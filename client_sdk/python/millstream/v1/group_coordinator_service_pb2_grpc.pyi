@@ -68,6 +68,10 @@ class GroupCoordinatorServiceStub:
     """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns."""
     DescribeGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeGroupRequest, _group_coordinator_service_pb2.DescribeGroupResponse]
     """Describes a group. Fails with UNKNOWN_GROUP."""
+    DescribeLag: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]
+    """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+    the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+    """
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
 
@@ -111,6 +115,10 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns."""
     DescribeGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeGroupRequest, _group_coordinator_service_pb2.DescribeGroupResponse]  # type: ignore[assignment]
     """Describes a group. Fails with UNKNOWN_GROUP."""
+    DescribeLag: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]  # type: ignore[assignment]
+    """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+    the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+    """
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
 
@@ -193,6 +201,16 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.DescribeGroupResponse, _abc.Awaitable[_group_coordinator_service_pb2.DescribeGroupResponse]]:
         """Describes a group. Fails with UNKNOWN_GROUP."""
+
+    @_abc_1.abstractmethod
+    def DescribeLag(
+        self,
+        request: _group_coordinator_service_pb2.DescribeLagRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_coordinator_service_pb2.DescribeLagResponse, _abc.Awaitable[_group_coordinator_service_pb2.DescribeLagResponse]]:
+        """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+        the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+        """
 
     @_abc_1.abstractmethod
     def DeleteGroup(

@@ -247,6 +247,110 @@ class DescribeCallerResponse(_message.Message):
 Global___DescribeCallerResponse: _TypeAlias = DescribeCallerResponse  # noqa: Y015
 
 @_typing.final
+class DescribePermissionsRequest(_message.Message):
+    """The request of `DescribePermissions`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names of topics; at most 1000."""
+
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ids of groups; at most 1000."""
+
+    def __init__(
+        self,
+        *,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DescribePermissionsRequest: _TypeAlias = DescribePermissionsRequest  # noqa: Y015
+
+@_typing.final
+class Permissions(_message.Message):
+    """The operations that the caller may perform on one resource."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPERATIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def operations(self) -> _containers.RepeatedScalarFieldContainer[Global___AclOperation.ValueType]:
+        """The operations, including implied ones such as DESCRIBE, but never ALL. Unless authorization is enforced, this lists every
+        operation.
+        """
+
+    def __init__(
+        self,
+        *,
+        operations: _abc.Iterable[Global___AclOperation.ValueType] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["operations", b"operations"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Permissions: _TypeAlias = Permissions  # noqa: Y015
+
+@_typing.final
+class DescribePermissionsResponse(_message.Message):
+    """The response of `DescribePermissions`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    ANY_TOPIC_FIELD_NUMBER: _builtins.int
+    ANY_GROUP_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def cluster(self) -> Global___Permissions:
+        """The operations on the cluster."""
+
+    @_builtins.property
+    def any_topic(self) -> Global___Permissions:
+        """The operations that the ACLs allow on at least one possible topic name."""
+
+    @_builtins.property
+    def any_group(self) -> Global___Permissions:
+        """The operations that the ACLs allow on at least one possible group id."""
+
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___Permissions]:
+        """The operations on each requested topic, in the order of the request."""
+
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___Permissions]:
+        """The operations on each requested group, in the order of the request."""
+
+    def __init__(
+        self,
+        *,
+        cluster: Global___Permissions | None = ...,
+        any_topic: Global___Permissions | None = ...,
+        any_group: Global___Permissions | None = ...,
+        topics: _abc.Iterable[Global___Permissions] | None = ...,
+        groups: _abc.Iterable[Global___Permissions] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["any_group", b"any_group", "any_topic", b"any_topic", "cluster", b"cluster"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_group", b"any_group", "any_topic", b"any_topic", "cluster", b"cluster", "groups", b"groups", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DescribePermissionsResponse: _TypeAlias = DescribePermissionsResponse  # noqa: Y015
+
+@_typing.final
 class SaltedPassword(_message.Message):
     """A password that the client has already hashed, as Kafka's tools do."""
 

@@ -42,6 +42,11 @@ class SecurityServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_security__service__pb2.DescribeCallerRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_security__service__pb2.DescribeCallerResponse.FromString,
                 _registered_method=True)
+        self.DescribePermissions = channel.unary_unary(
+                '/millstream.v1.SecurityService/DescribePermissions',
+                request_serializer=millstream_dot_v1_dot_security__service__pb2.DescribePermissionsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_security__service__pb2.DescribePermissionsResponse.FromString,
+                _registered_method=True)
         self.AlterUser = channel.unary_unary(
                 '/millstream.v1.SecurityService/AlterUser',
                 request_serializer=millstream_dot_v1_dot_security__service__pb2.AlterUserRequest.SerializeToString,
@@ -112,6 +117,14 @@ class SecurityServiceServicer(object):
 
     def DescribeCaller(self, request, context):
         """Returns the principal that the node sees for this call. It needs no permission.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DescribePermissions(self, request, context):
+        """Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+        its response does not depend on whether the named resources exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -209,6 +222,11 @@ def add_SecurityServiceServicer_to_server(servicer, server):
                     request_deserializer=millstream_dot_v1_dot_security__service__pb2.DescribeCallerRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_security__service__pb2.DescribeCallerResponse.SerializeToString,
             ),
+            'DescribePermissions': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribePermissions,
+                    request_deserializer=millstream_dot_v1_dot_security__service__pb2.DescribePermissionsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_security__service__pb2.DescribePermissionsResponse.SerializeToString,
+            ),
             'AlterUser': grpc.unary_unary_rpc_method_handler(
                     servicer.AlterUser,
                     request_deserializer=millstream_dot_v1_dot_security__service__pb2.AlterUserRequest.FromString,
@@ -300,6 +318,33 @@ class SecurityService(object):
             '/millstream.v1.SecurityService/DescribeCaller',
             millstream_dot_v1_dot_security__service__pb2.DescribeCallerRequest.SerializeToString,
             millstream_dot_v1_dot_security__service__pb2.DescribeCallerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribePermissions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.SecurityService/DescribePermissions',
+            millstream_dot_v1_dot_security__service__pb2.DescribePermissionsRequest.SerializeToString,
+            millstream_dot_v1_dot_security__service__pb2.DescribePermissionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

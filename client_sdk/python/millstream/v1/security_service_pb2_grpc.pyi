@@ -38,6 +38,10 @@ class SecurityServiceStub:
     def __new__(cls, channel: _aio.Channel) -> SecurityServiceAsyncStub: ...
     DescribeCaller: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.DescribeCallerRequest, _security_service_pb2.DescribeCallerResponse]
     """Returns the principal that the node sees for this call. It needs no permission."""
+    DescribePermissions: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.DescribePermissionsRequest, _security_service_pb2.DescribePermissionsResponse]
+    """Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+    its response does not depend on whether the named resources exist.
+    """
     AlterUser: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.AlterUserRequest, _security_service_pb2.AlterUserResponse]
     """Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access."""
     DeleteUser: _grpc.UnaryUnaryMultiCallable[_security_service_pb2.DeleteUserRequest, _security_service_pb2.DeleteUserResponse]
@@ -73,6 +77,10 @@ class SecurityServiceAsyncStub(SecurityServiceStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     DescribeCaller: _aio.UnaryUnaryMultiCallable[_security_service_pb2.DescribeCallerRequest, _security_service_pb2.DescribeCallerResponse]  # type: ignore[assignment]
     """Returns the principal that the node sees for this call. It needs no permission."""
+    DescribePermissions: _aio.UnaryUnaryMultiCallable[_security_service_pb2.DescribePermissionsRequest, _security_service_pb2.DescribePermissionsResponse]  # type: ignore[assignment]
+    """Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+    its response does not depend on whether the named resources exist.
+    """
     AlterUser: _aio.UnaryUnaryMultiCallable[_security_service_pb2.AlterUserRequest, _security_service_pb2.AlterUserResponse]  # type: ignore[assignment]
     """Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access."""
     DeleteUser: _aio.UnaryUnaryMultiCallable[_security_service_pb2.DeleteUserRequest, _security_service_pb2.DeleteUserResponse]  # type: ignore[assignment]
@@ -111,6 +119,16 @@ class SecurityServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_security_service_pb2.DescribeCallerResponse, _abc.Awaitable[_security_service_pb2.DescribeCallerResponse]]:
         """Returns the principal that the node sees for this call. It needs no permission."""
+
+    @_abc_1.abstractmethod
+    def DescribePermissions(
+        self,
+        request: _security_service_pb2.DescribePermissionsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_security_service_pb2.DescribePermissionsResponse, _abc.Awaitable[_security_service_pb2.DescribePermissionsResponse]]:
+        """Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+        its response does not depend on whether the named resources exist.
+        """
 
     @_abc_1.abstractmethod
     def AlterUser(

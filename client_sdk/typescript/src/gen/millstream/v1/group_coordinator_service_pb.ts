@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/group_coordinator_service.proto.
  */
 export const file_millstream_v1_group_coordinator_service: GenFile = /*@__PURE__*/
-  fileDesc("Ci1taWxsc3RyZWFtL3YxL2dyb3VwX2Nvb3JkaW5hdG9yX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEi2wEKDlNlc3Npb25SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEiMKBGpvaW4YAiABKAsyEy5taWxsc3RyZWFtLnYxLkpvaW5IABItCgloZWFydGJlYXQYAyABKAsyGC5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEgAEi4KBmNvbW1pdBgEIAEoCzIcLm1pbGxzdHJlYW0udjEuU2Vzc2lvbkNvbW1pdEgAEiUKBWxlYXZlGAUgASgLMhQubWlsbHN0cmVhbS52MS5MZWF2ZUgAQgYKBGtpbmQiowIKD1Nlc3Npb25SZXNwb25zZRIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBInCgZqb2luZWQYAiABKAsyFS5taWxsc3RyZWFtLnYxLkpvaW5lZEgAEjQKDWhlYXJ0YmVhdF9hY2sYAyABKAsyGy5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEFja0gAEi8KCmFzc2lnbm1lbnQYBCABKAsyGS5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRIABI7Cg1jb21taXRfcmVzdWx0GAUgASgLMiIubWlsbHN0cmVhbS52MS5TZXNzaW9uQ29tbWl0UmVzdWx0SAASIwoEbGVmdBgGIAEoCzITLm1pbGxzdHJlYW0udjEuTGVmdEgAQgYKBGtpbmQimQIKBEpvaW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoDRITCgtpbnN0YW5jZV9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDAoEcmFjaxgGIAEoCRIOCgZ0b3BpY3MYByADKAkSFQoNdG9waWNfcGF0dGVybhgIIAEoCRIQCghhc3NpZ25vchgJIAEoCRIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCiABKA0SHAoUcmViYWxhbmNlX3RpbWVvdXRfbXMYCyABKA0SLQoFb3duZWQYDCADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJGCg9Ub3BpY1BhcnRpdGlvbnMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDSJsCgZKb2luZWQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYAyABKA0SGgoSc2Vzc2lvbl90aW1lb3V0X21zGAQgASgNIqEBCglIZWFydGJlYXQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRItCgVvd25lZBgDIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgEIAMoCRIaCg10b3BpY19wYXR0ZXJuGAUgASgJSACIAQFCEAoOX3RvcGljX3BhdHRlcm4iJAoMSGVhcnRiZWF0QWNrEhQKDG1lbWJlcl9lcG9jaBgBIAEoDSLNAQoKQXNzaWdubWVudBIUCgxtZW1iZXJfZXBvY2gYASABKA0SMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi8KB3BlbmRpbmcYAyADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIvCgZyZWFzb24YBCABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYBSABKA0iZgoNU2Vzc2lvbkNvbW1pdBIRCgltZW1iZXJfaWQYASABKAkSFAoMbWVtYmVyX2Vwb2NoGAIgASgNEiwKB29mZnNldHMYAyADKAsyGy5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdCJJChNTZXNzaW9uQ29tbWl0UmVzdWx0EjIKB3Jlc3VsdHMYASADKAsyIS5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdFJlc3VsdCJOCgVMZWF2ZRIRCgltZW1iZXJfaWQYASABKAkSEQoJdGVtcG9yYXJ5GAIgASgIEh8KFnBvbGxfaW50ZXJ2YWxfZXhjZWVkZWQY6AcgASgIIgYKBExlZnQiKQoLT2Zmc2V0UmFuZ2USDQoFYmVnaW4YASABKAQSCwoDZW5kGAIgASgEIuUBCgxPZmZzZXRDb21taXQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEg4KBm9mZnNldBgEIAEoBBIZCgxsZWFkZXJfZXBvY2gYBSABKA1IAIgBARIQCghtZXRhZGF0YRgGIAEoCRIqCgZyYW5nZXMYByADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlEhgKCmdlbmVyYXRpb24Y6AcgASgNSAGIAQFCDwoNX2xlYWRlcl9lcG9jaEINCgtfZ2VuZXJhdGlvbiLPAQoST2Zmc2V0Q29tbWl0UmVzdWx0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIpCgVlcnJvchgEIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgFIAEoCRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2USEwoGb2Zmc2V0GAcgASgESACIAQFCCQoHX29mZnNldCJbChNGZXRjaE9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJHChRGZXRjaE9mZnNldHNSZXNwb25zZRIvCgdvZmZzZXRzGAEgAygLMh4ubWlsbHN0cmVhbS52MS5Db21taXR0ZWRPZmZzZXQi8AEKD0NvbW1pdHRlZE9mZnNldBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDgoGb2Zmc2V0GAQgASgEEhkKDGxlYWRlcl9lcG9jaBgFIAEoDUgAiAEBEhAKCG1ldGFkYXRhGAYgASgJEhsKE2NvbW1pdF90aW1lc3RhbXBfbXMYByABKAMSEgoKZ2VuZXJhdGlvbhgIIAEoDRIqCgZyYW5nZXMYCSADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlQg8KDV9sZWFkZXJfZXBvY2giVgoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0IksKFUNvbW1pdE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQiigEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EiMKAnRvGAMgASgLMhcubWlsbHN0cmVhbS52MS5Qb3NpdGlvbhIOCgZ0b3BpY3MYBCADKAkiSgoUUmVzZXRPZmZzZXRzUmVzcG9uc2USMgoHcmVzdWx0cxgBIAMoCzIhLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0UmVzdWx0IlwKFERlbGV0ZU9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyIXChVEZWxldGVPZmZzZXRzUmVzcG9uc2UiZQoRTGlzdEdyb3Vwc1JlcXVlc3QSKQoGc3RhdGVzGAEgAygOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIloKEkxpc3RHcm91cHNSZXNwb25zZRIrCgZncm91cHMYASADKAsyGy5taWxsc3RyZWFtLnYxLkdyb3VwU3VtbWFyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiYAoMR3JvdXBTdW1tYXJ5EhAKCGdyb3VwX2lkGAEgASgJEigKBXN0YXRlGAIgASgOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhQKDG1lbWJlcl9jb3VudBgDIAEoDSIoChREZXNjcmliZUdyb3VwUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCSLjAQoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEhAKCGdyb3VwX2lkGAEgASgJEigKBXN0YXRlGAIgASgOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhMKC2dyb3VwX2Vwb2NoGAMgASgNEhAKCGFzc2lnbm9yGAQgASgJEisKB21lbWJlcnMYBSADKAsyGi5taWxsc3RyZWFtLnYxLkdyb3VwTWVtYmVyEg0KBXNoYXJkGAYgASgNEisKB2hpc3RvcnkYByADKAsyGi5taWxsc3RyZWFtLnYxLkdyb3VwQ2hhbmdlIp8BCgtHcm91cENoYW5nZRIUCgx0aW1lc3RhbXBfbXMYASABKAMSLwoGcmVhc29uGAIgASgOMh8ubWlsbHN0cmVhbS52MS5Bc3NpZ25tZW50UmVhc29uEhMKC2dyb3VwX2Vwb2NoGAMgASgNEhEKCW1lbWJlcl9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDgoGdG9waWNzGAYgAygJIuIBCgtHcm91cE1lbWJlchIRCgltZW1iZXJfaWQYASABKAkSEwoLaW5zdGFuY2VfaWQYAiABKAkSEQoJY2xpZW50X2lkGAMgASgJEhMKC2NsaWVudF9ob3N0GAQgASgJEhQKDG1lbWJlcl9lcG9jaBgFIAEoDRItCgVvd25lZBgGIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi4KBnRhcmdldBgHIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgIIAMoCSImChJEZWxldGVHcm91cFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSrvAgoQQXNzaWdubWVudFJlYXNvbhIhCh1BU1NJR05NRU5UX1JFQVNPTl9VTlNQRUNJRklFRBAAEiMKH0FTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9KT0lORUQQARIhCh1BU1NJR05NRU5UX1JFQVNPTl9NRU1CRVJfTEVGVBACEiMKH0FTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9GRU5DRUQQAxIqCiZBU1NJR05NRU5UX1JFQVNPTl9TVUJTQ1JJUFRJT05fQ0hBTkdFRBAEEiQKIEFTU0lHTk1FTlRfUkVBU09OX1RPUElDU19DSEFOR0VEEAUSKAokQVNTSUdOTUVOVF9SRUFTT05fUEFSVElUSU9OX1JFTEVBU0VEEAYSIQodQVNTSUdOTUVOVF9SRUFTT05fUkVDT05ORUNURUQQBxIsCihBU1NJR05NRU5UX1JFQVNPTl9QT0xMX0lOVEVSVkFMX0VYQ0VFREVEEAgqkAEKCkdyb3VwU3RhdGUSGwoXR1JPVVBfU1RBVEVfVU5TUEVDSUZJRUQQABIVChFHUk9VUF9TVEFURV9FTVBUWRABEhkKFUdST1VQX1NUQVRFX0FTU0lHTklORxACEhsKF0dST1VQX1NUQVRFX1JFQ09OQ0lMSU5HEAMSFgoSR1JPVVBfU1RBVEVfU1RBQkxFEAQy5QUKF0dyb3VwQ29vcmRpbmF0b3JTZXJ2aWNlEkwKB1Nlc3Npb24SHS5taWxsc3RyZWFtLnYxLlNlc3Npb25SZXF1ZXN0Gh4ubWlsbHN0cmVhbS52MS5TZXNzaW9uUmVzcG9uc2UoATABElwKDEZldGNoT2Zmc2V0cxIiLm1pbGxzdHJlYW0udjEuRmV0Y2hPZmZzZXRzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRmV0Y2hPZmZzZXRzUmVzcG9uc2UiA5ACARJaCg1Db21taXRPZmZzZXRzEiMubWlsbHN0cmVhbS52MS5Db21taXRPZmZzZXRzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuQ29tbWl0T2Zmc2V0c1Jlc3BvbnNlElcKDFJlc2V0T2Zmc2V0cxIiLm1pbGxzdHJlYW0udjEuUmVzZXRPZmZzZXRzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuUmVzZXRPZmZzZXRzUmVzcG9uc2USWgoNRGVsZXRlT2Zmc2V0cxIjLm1pbGxzdHJlYW0udjEuRGVsZXRlT2Zmc2V0c1JlcXVlc3QaJC5taWxsc3RyZWFtLnYxLkRlbGV0ZU9mZnNldHNSZXNwb25zZRJWCgpMaXN0R3JvdXBzEiAubWlsbHN0cmVhbS52MS5MaXN0R3JvdXBzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESXwoNRGVzY3JpYmVHcm91cBIjLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIDkAIBElQKC0RlbGV0ZUdyb3VwEiEubWlsbHN0cmVhbS52MS5EZWxldGVHcm91cFJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2VCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("Ci1taWxsc3RyZWFtL3YxL2dyb3VwX2Nvb3JkaW5hdG9yX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEi2wEKDlNlc3Npb25SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEiMKBGpvaW4YAiABKAsyEy5taWxsc3RyZWFtLnYxLkpvaW5IABItCgloZWFydGJlYXQYAyABKAsyGC5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEgAEi4KBmNvbW1pdBgEIAEoCzIcLm1pbGxzdHJlYW0udjEuU2Vzc2lvbkNvbW1pdEgAEiUKBWxlYXZlGAUgASgLMhQubWlsbHN0cmVhbS52MS5MZWF2ZUgAQgYKBGtpbmQiowIKD1Nlc3Npb25SZXNwb25zZRIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBInCgZqb2luZWQYAiABKAsyFS5taWxsc3RyZWFtLnYxLkpvaW5lZEgAEjQKDWhlYXJ0YmVhdF9hY2sYAyABKAsyGy5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEFja0gAEi8KCmFzc2lnbm1lbnQYBCABKAsyGS5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRIABI7Cg1jb21taXRfcmVzdWx0GAUgASgLMiIubWlsbHN0cmVhbS52MS5TZXNzaW9uQ29tbWl0UmVzdWx0SAASIwoEbGVmdBgGIAEoCzITLm1pbGxzdHJlYW0udjEuTGVmdEgAQgYKBGtpbmQimQIKBEpvaW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoDRITCgtpbnN0YW5jZV9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDAoEcmFjaxgGIAEoCRIOCgZ0b3BpY3MYByADKAkSFQoNdG9waWNfcGF0dGVybhgIIAEoCRIQCghhc3NpZ25vchgJIAEoCRIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCiABKA0SHAoUcmViYWxhbmNlX3RpbWVvdXRfbXMYCyABKA0SLQoFb3duZWQYDCADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJGCg9Ub3BpY1BhcnRpdGlvbnMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDSJsCgZKb2luZWQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYAyABKA0SGgoSc2Vzc2lvbl90aW1lb3V0X21zGAQgASgNIqEBCglIZWFydGJlYXQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRItCgVvd25lZBgDIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgEIAMoCRIaCg10b3BpY19wYXR0ZXJuGAUgASgJSACIAQFCEAoOX3RvcGljX3BhdHRlcm4iJAoMSGVhcnRiZWF0QWNrEhQKDG1lbWJlcl9lcG9jaBgBIAEoDSLNAQoKQXNzaWdubWVudBIUCgxtZW1iZXJfZXBvY2gYASABKA0SMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi8KB3BlbmRpbmcYAyADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIvCgZyZWFzb24YBCABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYBSABKA0iZgoNU2Vzc2lvbkNvbW1pdBIRCgltZW1iZXJfaWQYASABKAkSFAoMbWVtYmVyX2Vwb2NoGAIgASgNEiwKB29mZnNldHMYAyADKAsyGy5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdCJJChNTZXNzaW9uQ29tbWl0UmVzdWx0EjIKB3Jlc3VsdHMYASADKAsyIS5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdFJlc3VsdCJOCgVMZWF2ZRIRCgltZW1iZXJfaWQYASABKAkSEQoJdGVtcG9yYXJ5GAIgASgIEh8KFnBvbGxfaW50ZXJ2YWxfZXhjZWVkZWQY6AcgASgIIgYKBExlZnQiKQoLT2Zmc2V0UmFuZ2USDQoFYmVnaW4YASABKAQSCwoDZW5kGAIgASgEIuUBCgxPZmZzZXRDb21taXQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEg4KBm9mZnNldBgEIAEoBBIZCgxsZWFkZXJfZXBvY2gYBSABKA1IAIgBARIQCghtZXRhZGF0YRgGIAEoCRIqCgZyYW5nZXMYByADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlEhgKCmdlbmVyYXRpb24Y6AcgASgNSAGIAQFCDwoNX2xlYWRlcl9lcG9jaEINCgtfZ2VuZXJhdGlvbiLPAQoST2Zmc2V0Q29tbWl0UmVzdWx0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIpCgVlcnJvchgEIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgFIAEoCRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2USEwoGb2Zmc2V0GAcgASgESACIAQFCCQoHX29mZnNldCJbChNGZXRjaE9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJHChRGZXRjaE9mZnNldHNSZXNwb25zZRIvCgdvZmZzZXRzGAEgAygLMh4ubWlsbHN0cmVhbS52MS5Db21taXR0ZWRPZmZzZXQi8AEKD0NvbW1pdHRlZE9mZnNldBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDgoGb2Zmc2V0GAQgASgEEhkKDGxlYWRlcl9lcG9jaBgFIAEoDUgAiAEBEhAKCG1ldGFkYXRhGAYgASgJEhsKE2NvbW1pdF90aW1lc3RhbXBfbXMYByABKAMSEgoKZ2VuZXJhdGlvbhgIIAEoDRIqCgZyYW5nZXMYCSADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlQg8KDV9sZWFkZXJfZXBvY2giVgoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0IksKFUNvbW1pdE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQioQEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EiMKAnRvGAMgASgLMhcubWlsbHN0cmVhbS52MS5Qb3NpdGlvbhIOCgZ0b3BpY3MYBCADKAkSFQoNdmFsaWRhdGVfb25seRgFIAEoCCJKChRSZXNldE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQiXAoURGVsZXRlT2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zIhcKFURlbGV0ZU9mZnNldHNSZXNwb25zZSJlChFMaXN0R3JvdXBzUmVxdWVzdBIpCgZzdGF0ZXMYASADKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiWgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEisKBmdyb3VwcxgBIAMoCzIbLm1pbGxzdHJlYW0udjEuR3JvdXBTdW1tYXJ5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJgCgxHcm91cFN1bW1hcnkSEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSFAoMbWVtYmVyX2NvdW50GAMgASgNIigKFERlc2NyaWJlR3JvdXBSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJIuMBChVEZXNjcmliZUdyb3VwUmVzcG9uc2USEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEwoLZ3JvdXBfZXBvY2gYAyABKA0SEAoIYXNzaWdub3IYBCABKAkSKwoHbWVtYmVycxgFIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBNZW1iZXISDQoFc2hhcmQYBiABKA0SKwoHaGlzdG9yeRgHIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBDaGFuZ2UinwEKC0dyb3VwQ2hhbmdlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxIvCgZyZWFzb24YAiABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYAyABKA0SEQoJbWVtYmVyX2lkGAQgASgJEhEKCWNsaWVudF9pZBgFIAEoCRIOCgZ0b3BpY3MYBiADKAki4gEKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRITCgtpbnN0YW5jZV9pZBgCIAEoCRIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAkSFAoMbWVtYmVyX2Vwb2NoGAUgASgNEi0KBW93bmVkGAYgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSLgoGdGFyZ2V0GAcgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSDgoGdG9waWNzGAggAygJIlIKEkRlc2NyaWJlTGFnUmVxdWVzdBIRCglncm91cF9pZHMYASADKAkSDQoFdG9waWMYAiABKAkSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIIm0KE0Rlc2NyaWJlTGFnUmVzcG9uc2USJwoGZ3JvdXBzGAEgAygLMhcubWlsbHN0cmVhbS52MS5Hcm91cExhZxIbChNoaXN0b3J5X2ludGVydmFsX21zGAIgASgNEhAKCGZhaWx1cmVzGAMgAygJIvgBCghHcm91cExhZxIQCghncm91cF9pZBgBIAEoCRIoCgVzdGF0ZRgCIAEoDjIZLm1pbGxzdHJlYW0udjEuR3JvdXBTdGF0ZRIUCgxtZW1iZXJfY291bnQYAyABKA0SDgoGdG9waWNzGAQgAygJEhgKC2xhZ19yZWNvcmRzGAUgASgESACIAQESEwoGbGFnX21zGAYgASgESAGIAQESDwoHaGlzdG9yeRgHIAMoBBIvCgpwYXJ0aXRpb25zGAggAygLMhsubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25MYWdCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXMi2QEKDFBhcnRpdGlvbkxhZxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SGAoQY29tbWl0dGVkX29mZnNldBgDIAEoBBIbChNjb21taXRfdGltZXN0YW1wX21zGAQgASgDEhcKCmVuZF9vZmZzZXQYBSABKARIAIgBARIYCgtsYWdfcmVjb3JkcxgGIAEoBEgBiAEBEhMKBmxhZ19tcxgHIAEoBEgCiAEBQg0KC19lbmRfb2Zmc2V0Qg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zIiYKEkRlbGV0ZUdyb3VwUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCSIVChNEZWxldGVHcm91cFJlc3BvbnNlKu8CChBBc3NpZ25tZW50UmVhc29uEiEKHUFTU0lHTk1FTlRfUkVBU09OX1VOU1BFQ0lGSUVEEAASIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0pPSU5FRBABEiEKHUFTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9MRUZUEAISIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0ZFTkNFRBADEioKJkFTU0lHTk1FTlRfUkVBU09OX1NVQlNDUklQVElPTl9DSEFOR0VEEAQSJAogQVNTSUdOTUVOVF9SRUFTT05fVE9QSUNTX0NIQU5HRUQQBRIoCiRBU1NJR05NRU5UX1JFQVNPTl9QQVJUSVRJT05fUkVMRUFTRUQQBhIhCh1BU1NJR05NRU5UX1JFQVNPTl9SRUNPTk5FQ1RFRBAHEiwKKEFTU0lHTk1FTlRfUkVBU09OX1BPTExfSU5URVJWQUxfRVhDRUVERUQQCCqQAQoKR3JvdXBTdGF0ZRIbChdHUk9VUF9TVEFURV9VTlNQRUNJRklFRBAAEhUKEUdST1VQX1NUQVRFX0VNUFRZEAESGQoVR1JPVVBfU1RBVEVfQVNTSUdOSU5HEAISGwoXR1JPVVBfU1RBVEVfUkVDT05DSUxJTkcQAxIWChJHUk9VUF9TVEFURV9TVEFCTEUQBDLABgoXR3JvdXBDb29yZGluYXRvclNlcnZpY2USTAoHU2Vzc2lvbhIdLm1pbGxzdHJlYW0udjEuU2Vzc2lvblJlcXVlc3QaHi5taWxsc3RyZWFtLnYxLlNlc3Npb25SZXNwb25zZSgBMAESXAoMRmV0Y2hPZmZzZXRzEiIubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXNwb25zZSIDkAIBEloKDUNvbW1pdE9mZnNldHMSIy5taWxsc3RyZWFtLnYxLkNvbW1pdE9mZnNldHNSZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USVwoMUmVzZXRPZmZzZXRzEiIubWlsbHN0cmVhbS52MS5SZXNldE9mZnNldHNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5SZXNldE9mZnNldHNSZXNwb25zZRJaCg1EZWxldGVPZmZzZXRzEiMubWlsbHN0cmVhbS52MS5EZWxldGVPZmZzZXRzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuRGVsZXRlT2Zmc2V0c1Jlc3BvbnNlElYKCkxpc3RHcm91cHMSIC5taWxsc3RyZWFtLnYxLkxpc3RHcm91cHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0R3JvdXBzUmVzcG9uc2UiA5ACARJfCg1EZXNjcmliZUdyb3VwEiMubWlsbHN0cmVhbS52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlIgOQAgESWQoLRGVzY3JpYmVMYWcSIS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlTGFnUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVMYWdSZXNwb25zZSIDkAIBElQKC0RlbGV0ZUdyb3VwEiEubWlsbHN0cmVhbS52MS5EZWxldGVHcm91cFJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2VCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
  * A message from a member.
@@ -922,6 +922,13 @@ export type ResetOffsetsRequest = Message<"millstream.v1.ResetOffsetsRequest"> &
    * @generated from field: repeated string topics = 4;
    */
   topics: string[];
+
+  /**
+   * Return the results without changing any offset. This also works while the group has members.
+   *
+   * @generated from field: bool validate_only = 5;
+   */
+  validateOnly: boolean;
 };
 
 /**
@@ -1304,6 +1311,211 @@ export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 30);
 
 /**
+ * The groups whose lag to describe.
+ *
+ * @generated from message millstream.v1.DescribeLagRequest
+ */
+export type DescribeLagRequest = Message<"millstream.v1.DescribeLagRequest"> & {
+  /**
+   * Ids of the groups. A group that does not exist is omitted. Empty: all groups that the caller may describe.
+   *
+   * @generated from field: repeated string group_ids = 1;
+   */
+  groupIds: string[];
+
+  /**
+   * Describe only the groups that subscribe to this topic or have committed offsets in it, and only their lag in it. Empty: all
+   * topics.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Also describe each partition.
+   *
+   * @generated from field: bool include_partitions = 3;
+   */
+  includePartitions: boolean;
+};
+
+/**
+ * Describes the message millstream.v1.DescribeLagRequest.
+ * Use `create(DescribeLagRequestSchema)` to create a new message.
+ */
+export const DescribeLagRequestSchema: GenMessage<DescribeLagRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 31);
+
+/**
+ * The lag of groups.
+ *
+ * @generated from message millstream.v1.DescribeLagResponse
+ */
+export type DescribeLagResponse = Message<"millstream.v1.DescribeLagResponse"> & {
+  /**
+   * The groups, sorted by id.
+   *
+   * @generated from field: repeated millstream.v1.GroupLag groups = 1;
+   */
+  groups: GroupLag[];
+
+  /**
+   * The time between two values of `GroupLag.history`, milliseconds.
+   *
+   * @generated from field: uint32 history_interval_ms = 2;
+   */
+  historyIntervalMs: number;
+
+  /**
+   * One sentence for each coordinator whose groups are missing from this response.
+   *
+   * @generated from field: repeated string failures = 3;
+   */
+  failures: string[];
+};
+
+/**
+ * Describes the message millstream.v1.DescribeLagResponse.
+ * Use `create(DescribeLagResponseSchema)` to create a new message.
+ */
+export const DescribeLagResponseSchema: GenMessage<DescribeLagResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 32);
+
+/**
+ * The lag of one group, in the topics that the caller may describe.
+ *
+ * @generated from message millstream.v1.GroupLag
+ */
+export type GroupLag = Message<"millstream.v1.GroupLag"> & {
+  /**
+   * Id.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * State.
+   *
+   * @generated from field: millstream.v1.GroupState state = 2;
+   */
+  state: GroupState;
+
+  /**
+   * Number of members.
+   *
+   * @generated from field: uint32 member_count = 3;
+   */
+  memberCount: number;
+
+  /**
+   * Names of the topics that the group subscribes to or has committed offsets in, sorted.
+   *
+   * @generated from field: repeated string topics = 4;
+   */
+  topics: string[];
+
+  /**
+   * The sum of the partitions' `lag_records`. Unset: the lag of no partition is known.
+   *
+   * @generated from field: optional uint64 lag_records = 5;
+   */
+  lagRecords?: bigint;
+
+  /**
+   * The largest `lag_ms` of any partition. Unset in the same case.
+   *
+   * @generated from field: optional uint64 lag_ms = 6;
+   */
+  lagMs?: bigint;
+
+  /**
+   * The values of `lag_records` during the last ten minutes, or since the coordinator loaded the group, oldest first.
+   *
+   * @generated from field: repeated uint64 history = 7;
+   */
+  history: bigint[];
+
+  /**
+   * The partitions with a committed offset, sorted by topic and number. Set only with `include_partitions`.
+   *
+   * @generated from field: repeated millstream.v1.PartitionLag partitions = 8;
+   */
+  partitions: PartitionLag[];
+};
+
+/**
+ * Describes the message millstream.v1.GroupLag.
+ * Use `create(GroupLagSchema)` to create a new message.
+ */
+export const GroupLagSchema: GenMessage<GroupLag> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 33);
+
+/**
+ * The lag of a group in one partition.
+ *
+ * @generated from message millstream.v1.PartitionLag
+ */
+export type PartitionLag = Message<"millstream.v1.PartitionLag"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Partition number.
+   *
+   * @generated from field: uint32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The committed offset.
+   *
+   * @generated from field: uint64 committed_offset = 3;
+   */
+  committedOffset: bigint;
+
+  /**
+   * Time of the commit, milliseconds since 1970 UTC.
+   *
+   * @generated from field: int64 commit_timestamp_ms = 4;
+   */
+  commitTimestampMs: bigint;
+
+  /**
+   * The high watermark. Unset: the partition's leader has not responded.
+   *
+   * @generated from field: optional uint64 end_offset = 5;
+   */
+  endOffset?: bigint;
+
+  /**
+   * Number of records at or after the committed offset. Unset in the same case.
+   *
+   * @generated from field: optional uint64 lag_records = 6;
+   */
+  lagRecords?: bigint;
+
+  /**
+   * Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
+   * same case.
+   *
+   * @generated from field: optional uint64 lag_ms = 7;
+   */
+  lagMs?: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.PartitionLag.
+ * Use `create(PartitionLagSchema)` to create a new message.
+ */
+export const PartitionLagSchema: GenMessage<PartitionLag> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 34);
+
+/**
  * The group to delete.
  *
  * @generated from message millstream.v1.DeleteGroupRequest
@@ -1322,7 +1534,7 @@ export type DeleteGroupRequest = Message<"millstream.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 31);
+  messageDesc(file_millstream_v1_group_coordinator_service, 35);
 
 /**
  * The group is deleted.
@@ -1337,7 +1549,7 @@ export type DeleteGroupResponse = Message<"millstream.v1.DeleteGroupResponse"> &
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 32);
+  messageDesc(file_millstream_v1_group_coordinator_service, 36);
 
 /**
  * Why an assignment changed.
@@ -1555,6 +1767,17 @@ export const GroupCoordinatorService: GenService<{
     methodKind: "unary";
     input: typeof DescribeGroupRequestSchema;
     output: typeof DescribeGroupResponseSchema;
+  },
+  /**
+   * Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
+   * the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+   *
+   * @generated from rpc millstream.v1.GroupCoordinatorService.DescribeLag
+   */
+  describeLag: {
+    methodKind: "unary";
+    input: typeof DescribeLagRequestSchema;
+    output: typeof DescribeLagResponseSchema;
   },
   /**
    * Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.

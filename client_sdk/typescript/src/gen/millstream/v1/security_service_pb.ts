@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/security_service.proto.
  */
 export const file_millstream_v1_security_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0Ip8BChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJIoIBCg5TYWx0ZWRQYXNzd29yZBIwCgltZWNoYW5pc20YASABKA4yHS5taWxsc3RyZWFtLnYxLlNjcmFtTWVjaGFuaXNtEhIKCml0ZXJhdGlvbnMYAiABKA0SDAoEc2FsdBgDIAEoDBIcCg9zYWx0ZWRfcGFzc3dvcmQYBCABKAxCA4ABASKrAQoQQWx0ZXJVc2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKCHBhc3N3b3JkGAIgASgJQgOAAQESNwoQc2FsdGVkX3Bhc3N3b3JkcxgDIAMoCzIdLm1pbGxzdHJlYW0udjEuU2FsdGVkUGFzc3dvcmQSOQoSZGVsZXRlZF9tZWNoYW5pc21zGAQgAygOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbSIkChFBbHRlclVzZXJSZXNwb25zZRIPCgdjcmVhdGVkGAEgASgIIiEKEURlbGV0ZVVzZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkiLwoSRGVsZXRlVXNlclJlc3BvbnNlEhkKEXJldm9rZWRfdG9rZW5faWRzGAEgAygJIhIKEExpc3RVc2Vyc1JlcXVlc3QiWwoTU2NyYW1DcmVkZW50aWFsSW5mbxIwCgltZWNoYW5pc20YASABKA4yHS5taWxsc3RyZWFtLnYxLlNjcmFtTWVjaGFuaXNtEhIKCml0ZXJhdGlvbnMYAiABKA0iTQoEVXNlchIMCgRuYW1lGAEgASgJEjcKC2NyZWRlbnRpYWxzGAIgAygLMiIubWlsbHN0cmVhbS52MS5TY3JhbUNyZWRlbnRpYWxJbmZvIjcKEUxpc3RVc2Vyc1Jlc3BvbnNlEiIKBXVzZXJzGAEgAygLMhMubWlsbHN0cmVhbS52MS5Vc2VyImoKBVRva2VuEhAKCHRva2VuX2lkGAEgASgJEgwKBHVzZXIYAiABKAkSEwoLZGVzY3JpcHRpb24YAyABKAkSFQoNY3JlYXRlZF9hdF9tcxgEIAEoAxIVCg1leHBpcmVzX2F0X21zGAUgASgDIkwKEkNyZWF0ZVRva2VuUmVxdWVzdBIMCgR1c2VyGAEgASgJEhMKC2Rlc2NyaXB0aW9uGAIgASgJEhMKC2xpZmV0aW1lX21zGAMgASgEIk8KE0NyZWF0ZVRva2VuUmVzcG9uc2USIwoFdG9rZW4YASABKAsyFC5taWxsc3RyZWFtLnYxLlRva2VuEhMKBnNlY3JldBgCIAEoCUIDgAEBIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSIVChNSZXZva2VUb2tlblJlc3BvbnNlIhMKEUxpc3RUb2tlbnNSZXF1ZXN0IjoKEkxpc3RUb2tlbnNSZXNwb25zZRIkCgZ0b2tlbnMYASADKAsyFC5taWxsc3RyZWFtLnYxLlRva2VuIosCCgNBY2wSEQoJcHJpbmNpcGFsGAEgASgJEgwKBGhvc3QYAiABKAkSNQoNcmVzb3VyY2VfdHlwZRgDIAEoDjIeLm1pbGxzdHJlYW0udjEuQWNsUmVzb3VyY2VUeXBlEhUKDXJlc291cmNlX25hbWUYBCABKAkSMwoMcGF0dGVybl90eXBlGAUgASgOMh0ubWlsbHN0cmVhbS52MS5BY2xQYXR0ZXJuVHlwZRIuCglvcGVyYXRpb24YBiABKA4yGy5taWxsc3RyZWFtLnYxLkFjbE9wZXJhdGlvbhIwCgpwZXJtaXNzaW9uGAcgASgOMhwubWlsbHN0cmVhbS52MS5BY2xQZXJtaXNzaW9uIjUKEUNyZWF0ZUFjbHNSZXF1ZXN0EiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI5ChJDcmVhdGVBY2xzUmVzcG9uc2USIwoHY3JlYXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIk8KEURlbGV0ZUFjbHNSZXF1ZXN0EiMKB2ZpbHRlcnMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIjkKEkRlbGV0ZUFjbHNSZXNwb25zZRIjCgdkZWxldGVkGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiNQoPTGlzdEFjbHNSZXF1ZXN0EiIKBmZpbHRlchgBIAEoCzISLm1pbGxzdHJlYW0udjEuQWNsIjQKEExpc3RBY2xzUmVzcG9uc2USIAoEYWNscxgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIrMBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEgwKBGhvc3QYAiABKAkSLgoJb3BlcmF0aW9uGAMgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SNQoNcmVzb3VyY2VfdHlwZRgEIAEoDjIeLm1pbGxzdHJlYW0udjEuQWNsUmVzb3VyY2VUeXBlEhUKDXJlc291cmNlX25hbWUYBSABKAkieAoTQ2hlY2tBY2Nlc3NSZXNwb25zZRIPCgdhbGxvd2VkGAEgASgIEhMKC2V4cGxhbmF0aW9uGAIgASgJEh8KA2FjbBgDIAEoCzISLm1pbGxzdHJlYW0udjEuQWNsEhoKEmF1dGhvcml6YXRpb25fbW9kZRgEIAEoCSJPCgtRdW90YUVudGl0eRIRCgR1c2VyGAEgASgJSACIAQESFgoJY2xpZW50X2lkGAIgASgJSAGIAQFCBwoFX3VzZXJCDAoKX2NsaWVudF9pZCKUAQoFUXVvdGESKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRIwCgZsaW1pdHMYAiADKAsyIC5taWxsc3RyZWFtLnYxLlF1b3RhLkxpbWl0c0VudHJ5Gi0KC0xpbWl0c0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiywEKEkFsdGVyUXVvdGFzUmVxdWVzdBIqCgZlbnRpdHkYASABKAsyGi5taWxsc3RyZWFtLnYxLlF1b3RhRW50aXR5EjcKA3NldBgCIAMoCzIqLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXF1ZXN0LlNldEVudHJ5Eg0KBXVuc2V0GAMgAygJEhUKDXZhbGlkYXRlX29ubHkYBCABKAgaKgoIU2V0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgBOgI4ASIVChNBbHRlclF1b3Rhc1Jlc3BvbnNlIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjoKEkxpc3RRdW90YXNSZXNwb25zZRIkCgZxdW90YXMYASADKAsyFC5taWxsc3RyZWFtLnYxLlF1b3RhKmsKDlNjcmFtTWVjaGFuaXNtEh8KG1NDUkFNX01FQ0hBTklTTV9VTlNQRUNJRklFRBAAEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfMjU2EAESGwoXU0NSQU1fTUVDSEFOSVNNX1NIQV81MTIQAiq1AQoPQWNsUmVzb3VyY2VUeXBlEiEKHUFDTF9SRVNPVVJDRV9UWVBFX1VOU1BFQ0lGSUVEEAASGwoXQUNMX1JFU09VUkNFX1RZUEVfVE9QSUMQAhIbChdBQ0xfUkVTT1VSQ0VfVFlQRV9HUk9VUBADEh0KGUFDTF9SRVNPVVJDRV9UWVBFX0NMVVNURVIQBBImCiJBQ0xfUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAUqiwEKDkFjbFBhdHRlcm5UeXBlEiAKHEFDTF9QQVRURVJOX1RZUEVfVU5TUEVDSUZJRUQQABIaChZBQ0xfUEFUVEVSTl9UWVBFX01BVENIEAISHAoYQUNMX1BBVFRFUk5fVFlQRV9MSVRFUkFMEAMSHQoZQUNMX1BBVFRFUk5fVFlQRV9QUkVGSVhFRBAEKukCCgxBY2xPcGVyYXRpb24SHQoZQUNMX09QRVJBVElPTl9VTlNQRUNJRklFRBAAEhUKEUFDTF9PUEVSQVRJT05fQUxMEAISFgoSQUNMX09QRVJBVElPTl9SRUFEEAMSFwoTQUNMX09QRVJBVElPTl9XUklURRAEEhgKFEFDTF9PUEVSQVRJT05fQ1JFQVRFEAUSGAoUQUNMX09QRVJBVElPTl9ERUxFVEUQBhIXChNBQ0xfT1BFUkFUSU9OX0FMVEVSEAcSGgoWQUNMX09QRVJBVElPTl9ERVNDUklCRRAIEiAKHEFDTF9PUEVSQVRJT05fQ0xVU1RFUl9BQ1RJT04QCRIiCh5BQ0xfT1BFUkFUSU9OX0RFU0NSSUJFX0NPTkZJR1MQChIfChtBQ0xfT1BFUkFUSU9OX0FMVEVSX0NPTkZJR1MQCxIiCh5BQ0xfT1BFUkFUSU9OX0lERU1QT1RFTlRfV1JJVEUQDCpiCg1BY2xQZXJtaXNzaW9uEh4KGkFDTF9QRVJNSVNTSU9OX1VOU1BFQ0lGSUVEEAASFwoTQUNMX1BFUk1JU1NJT05fREVOWRACEhgKFEFDTF9QRVJNSVNTSU9OX0FMTE9XEAMy8ggKD1NlY3VyaXR5U2VydmljZRJiCg5EZXNjcmliZUNhbGxlchIkLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXF1ZXN0GiUubWlsbHN0cmVhbS52MS5EZXNjcmliZUNhbGxlclJlc3BvbnNlIgOQAgESTgoJQWx0ZXJVc2VyEh8ubWlsbHN0cmVhbS52MS5BbHRlclVzZXJSZXF1ZXN0GiAubWlsbHN0cmVhbS52MS5BbHRlclVzZXJSZXNwb25zZRJRCgpEZWxldGVVc2VyEiAubWlsbHN0cmVhbS52MS5EZWxldGVVc2VyUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuRGVsZXRlVXNlclJlc3BvbnNlElMKCUxpc3RVc2VycxIfLm1pbGxzdHJlYW0udjEuTGlzdFVzZXJzUmVxdWVzdBogLm1pbGxzdHJlYW0udjEuTGlzdFVzZXJzUmVzcG9uc2UiA5ACARJUCgtDcmVhdGVUb2tlbhIhLm1pbGxzdHJlYW0udjEuQ3JlYXRlVG9rZW5SZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5DcmVhdGVUb2tlblJlc3BvbnNlElQKC1Jldm9rZVRva2VuEiEubWlsbHN0cmVhbS52MS5SZXZva2VUb2tlblJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLlJldm9rZVRva2VuUmVzcG9uc2USVgoKTGlzdFRva2VucxIgLm1pbGxzdHJlYW0udjEuTGlzdFRva2Vuc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkxpc3RUb2tlbnNSZXNwb25zZSIDkAIBElEKCkNyZWF0ZUFjbHMSIC5taWxsc3RyZWFtLnYxLkNyZWF0ZUFjbHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5DcmVhdGVBY2xzUmVzcG9uc2USUQoKRGVsZXRlQWNscxIgLm1pbGxzdHJlYW0udjEuRGVsZXRlQWNsc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkRlbGV0ZUFjbHNSZXNwb25zZRJQCghMaXN0QWNscxIeLm1pbGxzdHJlYW0udjEuTGlzdEFjbHNSZXF1ZXN0Gh8ubWlsbHN0cmVhbS52MS5MaXN0QWNsc1Jlc3BvbnNlIgOQAgESWQoLQ2hlY2tBY2Nlc3MSIS5taWxsc3RyZWFtLnYxLkNoZWNrQWNjZXNzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQ2hlY2tBY2Nlc3NSZXNwb25zZSIDkAIBElQKC0FsdGVyUXVvdGFzEiEubWlsbHN0cmVhbS52MS5BbHRlclF1b3Rhc1JlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVzcG9uc2USVgoKTGlzdFF1b3RhcxIgLm1pbGxzdHJlYW0udjEuTGlzdFF1b3Rhc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkxpc3RRdW90YXNSZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
+  fileDesc("CiRtaWxsc3RyZWFtL3YxL3NlY3VyaXR5X3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiFwoVRGVzY3JpYmVDYWxsZXJSZXF1ZXN0Ip8BChZEZXNjcmliZUNhbGxlclJlc3BvbnNlEhEKCXByaW5jaXBhbBgBIAEoCRIOCgZtZXRob2QYAiABKAkSEgoKc3VwZXJfdXNlchgDIAEoCBIVCg1leHBpcmVzX2F0X21zGAQgASgDEhsKE2F1dGhlbnRpY2F0aW9uX21vZGUYBSABKAkSGgoSYXV0aG9yaXphdGlvbl9tb2RlGAYgASgJIjwKGkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRIOCgZncm91cHMYAiADKAkiPgoLUGVybWlzc2lvbnMSLwoKb3BlcmF0aW9ucxgBIAMoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uIoACChtEZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2USKwoHY2x1c3RlchgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSLQoJYW55X3RvcGljGAIgASgLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucxItCglhbnlfZ3JvdXAYAyABKAsyGi5taWxsc3RyZWFtLnYxLlBlcm1pc3Npb25zEioKBnRvcGljcxgEIAMoCzIaLm1pbGxzdHJlYW0udjEuUGVybWlzc2lvbnMSKgoGZ3JvdXBzGAUgAygLMhoubWlsbHN0cmVhbS52MS5QZXJtaXNzaW9ucyKCAQoOU2FsdGVkUGFzc3dvcmQSMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNEgwKBHNhbHQYAyABKAwSHAoPc2FsdGVkX3Bhc3N3b3JkGAQgASgMQgOAAQEiqwEKEEFsdGVyVXNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRIVCghwYXNzd29yZBgCIAEoCUIDgAEBEjcKEHNhbHRlZF9wYXNzd29yZHMYAyADKAsyHS5taWxsc3RyZWFtLnYxLlNhbHRlZFBhc3N3b3JkEjkKEmRlbGV0ZWRfbWVjaGFuaXNtcxgEIAMoDjIdLm1pbGxzdHJlYW0udjEuU2NyYW1NZWNoYW5pc20iJAoRQWx0ZXJVc2VyUmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCIhChFEZWxldGVVc2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJIi8KEkRlbGV0ZVVzZXJSZXNwb25zZRIZChFyZXZva2VkX3Rva2VuX2lkcxgBIAMoCSISChBMaXN0VXNlcnNSZXF1ZXN0IlsKE1NjcmFtQ3JlZGVudGlhbEluZm8SMAoJbWVjaGFuaXNtGAEgASgOMh0ubWlsbHN0cmVhbS52MS5TY3JhbU1lY2hhbmlzbRISCgppdGVyYXRpb25zGAIgASgNIk0KBFVzZXISDAoEbmFtZRgBIAEoCRI3CgtjcmVkZW50aWFscxgCIAMoCzIiLm1pbGxzdHJlYW0udjEuU2NyYW1DcmVkZW50aWFsSW5mbyI3ChFMaXN0VXNlcnNSZXNwb25zZRIiCgV1c2VycxgBIAMoCzITLm1pbGxzdHJlYW0udjEuVXNlciJqCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIMCgR1c2VyGAIgASgJEhMKC2Rlc2NyaXB0aW9uGAMgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBCABKAMSFQoNZXhwaXJlc19hdF9tcxgFIAEoAyJMChJDcmVhdGVUb2tlblJlcXVlc3QSDAoEdXNlchgBIAEoCRITCgtkZXNjcmlwdGlvbhgCIAEoCRITCgtsaWZldGltZV9tcxgDIAEoBCJPChNDcmVhdGVUb2tlblJlc3BvbnNlEiMKBXRva2VuGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub2tlbhITCgZzZWNyZXQYAiABKAlCA4ABASImChJSZXZva2VUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkiFQoTUmV2b2tlVG9rZW5SZXNwb25zZSITChFMaXN0VG9rZW5zUmVxdWVzdCI6ChJMaXN0VG9rZW5zUmVzcG9uc2USJAoGdG9rZW5zGAEgAygLMhQubWlsbHN0cmVhbS52MS5Ub2tlbiKLAgoDQWNsEhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEjUKDXJlc291cmNlX3R5cGUYAyABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAQgASgJEjMKDHBhdHRlcm5fdHlwZRgFIAEoDjIdLm1pbGxzdHJlYW0udjEuQWNsUGF0dGVyblR5cGUSLgoJb3BlcmF0aW9uGAYgASgOMhsubWlsbHN0cmVhbS52MS5BY2xPcGVyYXRpb24SMAoKcGVybWlzc2lvbhgHIAEoDjIcLm1pbGxzdHJlYW0udjEuQWNsUGVybWlzc2lvbiI1ChFDcmVhdGVBY2xzUmVxdWVzdBIgCgRhY2xzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wiOQoSQ3JlYXRlQWNsc1Jlc3BvbnNlEiMKB2NyZWF0ZWQYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCJPChFEZWxldGVBY2xzUmVxdWVzdBIjCgdmaWx0ZXJzGAEgAygLMhIubWlsbHN0cmVhbS52MS5BY2wSFQoNdmFsaWRhdGVfb25seRgCIAEoCCI5ChJEZWxldGVBY2xzUmVzcG9uc2USIwoHZGVsZXRlZBgBIAMoCzISLm1pbGxzdHJlYW0udjEuQWNsIjUKD0xpc3RBY2xzUmVxdWVzdBIiCgZmaWx0ZXIYASABKAsyEi5taWxsc3RyZWFtLnYxLkFjbCI0ChBMaXN0QWNsc1Jlc3BvbnNlEiAKBGFjbHMYASADKAsyEi5taWxsc3RyZWFtLnYxLkFjbCKzAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIMCgRob3N0GAIgASgJEi4KCW9wZXJhdGlvbhgDIAEoDjIbLm1pbGxzdHJlYW0udjEuQWNsT3BlcmF0aW9uEjUKDXJlc291cmNlX3R5cGUYBCABKA4yHi5taWxsc3RyZWFtLnYxLkFjbFJlc291cmNlVHlwZRIVCg1yZXNvdXJjZV9uYW1lGAUgASgJIngKE0NoZWNrQWNjZXNzUmVzcG9uc2USDwoHYWxsb3dlZBgBIAEoCBITCgtleHBsYW5hdGlvbhgCIAEoCRIfCgNhY2wYAyABKAsyEi5taWxsc3RyZWFtLnYxLkFjbBIaChJhdXRob3JpemF0aW9uX21vZGUYBCABKAkiTwoLUXVvdGFFbnRpdHkSEQoEdXNlchgBIAEoCUgAiAEBEhYKCWNsaWVudF9pZBgCIAEoCUgBiAEBQgcKBV91c2VyQgwKCl9jbGllbnRfaWQilAEKBVF1b3RhEioKBmVudGl0eRgBIAEoCzIaLm1pbGxzdHJlYW0udjEuUXVvdGFFbnRpdHkSMAoGbGltaXRzGAIgAygLMiAubWlsbHN0cmVhbS52MS5RdW90YS5MaW1pdHNFbnRyeRotCgtMaW1pdHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAE6AjgBIssBChJBbHRlclF1b3Rhc1JlcXVlc3QSKgoGZW50aXR5GAEgASgLMhoubWlsbHN0cmVhbS52MS5RdW90YUVudGl0eRI3CgNzZXQYAiADKAsyKi5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdC5TZXRFbnRyeRINCgV1bnNldBgDIAMoCRIVCg12YWxpZGF0ZV9vbmx5GAQgASgIGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoAToCOAEiFQoTQWx0ZXJRdW90YXNSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI6ChJMaXN0UXVvdGFzUmVzcG9uc2USJAoGcXVvdGFzGAEgAygLMhQubWlsbHN0cmVhbS52MS5RdW90YSprCg5TY3JhbU1lY2hhbmlzbRIfChtTQ1JBTV9NRUNIQU5JU01fVU5TUEVDSUZJRUQQABIbChdTQ1JBTV9NRUNIQU5JU01fU0hBXzI1NhABEhsKF1NDUkFNX01FQ0hBTklTTV9TSEFfNTEyEAIqtQEKD0FjbFJlc291cmNlVHlwZRIhCh1BQ0xfUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhsKF0FDTF9SRVNPVVJDRV9UWVBFX1RPUElDEAISGwoXQUNMX1JFU09VUkNFX1RZUEVfR1JPVVAQAxIdChlBQ0xfUkVTT1VSQ0VfVFlQRV9DTFVTVEVSEAQSJgoiQUNMX1JFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAFKosBCg5BY2xQYXR0ZXJuVHlwZRIgChxBQ0xfUEFUVEVSTl9UWVBFX1VOU1BFQ0lGSUVEEAASGgoWQUNMX1BBVFRFUk5fVFlQRV9NQVRDSBACEhwKGEFDTF9QQVRURVJOX1RZUEVfTElURVJBTBADEh0KGUFDTF9QQVRURVJOX1RZUEVfUFJFRklYRUQQBCrpAgoMQWNsT3BlcmF0aW9uEh0KGUFDTF9PUEVSQVRJT05fVU5TUEVDSUZJRUQQABIVChFBQ0xfT1BFUkFUSU9OX0FMTBACEhYKEkFDTF9PUEVSQVRJT05fUkVBRBADEhcKE0FDTF9PUEVSQVRJT05fV1JJVEUQBBIYChRBQ0xfT1BFUkFUSU9OX0NSRUFURRAFEhgKFEFDTF9PUEVSQVRJT05fREVMRVRFEAYSFwoTQUNMX09QRVJBVElPTl9BTFRFUhAHEhoKFkFDTF9PUEVSQVRJT05fREVTQ1JJQkUQCBIgChxBQ0xfT1BFUkFUSU9OX0NMVVNURVJfQUNUSU9OEAkSIgoeQUNMX09QRVJBVElPTl9ERVNDUklCRV9DT05GSUdTEAoSHwobQUNMX09QRVJBVElPTl9BTFRFUl9DT05GSUdTEAsSIgoeQUNMX09QRVJBVElPTl9JREVNUE9URU5UX1dSSVRFEAwqYgoNQWNsUGVybWlzc2lvbhIeChpBQ0xfUEVSTUlTU0lPTl9VTlNQRUNJRklFRBAAEhcKE0FDTF9QRVJNSVNTSU9OX0RFTlkQAhIYChRBQ0xfUEVSTUlTU0lPTl9BTExPVxADMuUJCg9TZWN1cml0eVNlcnZpY2USYgoORGVzY3JpYmVDYWxsZXISJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2FsbGVyUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDYWxsZXJSZXNwb25zZSIDkAIBEnEKE0Rlc2NyaWJlUGVybWlzc2lvbnMSKS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUGVybWlzc2lvbnNSZXF1ZXN0GioubWlsbHN0cmVhbS52MS5EZXNjcmliZVBlcm1pc3Npb25zUmVzcG9uc2UiA5ACARJOCglBbHRlclVzZXISHy5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlcXVlc3QaIC5taWxsc3RyZWFtLnYxLkFsdGVyVXNlclJlc3BvbnNlElEKCkRlbGV0ZVVzZXISIC5taWxsc3RyZWFtLnYxLkRlbGV0ZVVzZXJSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5EZWxldGVVc2VyUmVzcG9uc2USUwoJTGlzdFVzZXJzEh8ubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXF1ZXN0GiAubWlsbHN0cmVhbS52MS5MaXN0VXNlcnNSZXNwb25zZSIDkAIBElQKC0NyZWF0ZVRva2VuEiEubWlsbHN0cmVhbS52MS5DcmVhdGVUb2tlblJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USVAoLUmV2b2tlVG9rZW4SIS5taWxsc3RyZWFtLnYxLlJldm9rZVRva2VuUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuUmV2b2tlVG9rZW5SZXNwb25zZRJWCgpMaXN0VG9rZW5zEiAubWlsbHN0cmVhbS52MS5MaXN0VG9rZW5zUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFRva2Vuc1Jlc3BvbnNlIgOQAgESUQoKQ3JlYXRlQWNscxIgLm1pbGxzdHJlYW0udjEuQ3JlYXRlQWNsc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkNyZWF0ZUFjbHNSZXNwb25zZRJRCgpEZWxldGVBY2xzEiAubWlsbHN0cmVhbS52MS5EZWxldGVBY2xzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuRGVsZXRlQWNsc1Jlc3BvbnNlElAKCExpc3RBY2xzEh4ubWlsbHN0cmVhbS52MS5MaXN0QWNsc1JlcXVlc3QaHy5taWxsc3RyZWFtLnYxLkxpc3RBY2xzUmVzcG9uc2UiA5ACARJZCgtDaGVja0FjY2VzcxIhLm1pbGxzdHJlYW0udjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5DaGVja0FjY2Vzc1Jlc3BvbnNlIgOQAgESVAoLQWx0ZXJRdW90YXMSIS5taWxsc3RyZWFtLnYxLkFsdGVyUXVvdGFzUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQWx0ZXJRdW90YXNSZXNwb25zZRJWCgpMaXN0UXVvdGFzEiAubWlsbHN0cmVhbS52MS5MaXN0UXVvdGFzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFF1b3Rhc1Jlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
 
 /**
  * The request of `DescribeCaller`.
@@ -86,6 +86,105 @@ export const DescribeCallerResponseSchema: GenMessage<DescribeCallerResponse> = 
   messageDesc(file_millstream_v1_security_service, 1);
 
 /**
+ * The request of `DescribePermissions`.
+ *
+ * @generated from message millstream.v1.DescribePermissionsRequest
+ */
+export type DescribePermissionsRequest = Message<"millstream.v1.DescribePermissionsRequest"> & {
+  /**
+   * Names of topics; at most 1000.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+
+  /**
+   * Ids of groups; at most 1000.
+   *
+   * @generated from field: repeated string groups = 2;
+   */
+  groups: string[];
+};
+
+/**
+ * Describes the message millstream.v1.DescribePermissionsRequest.
+ * Use `create(DescribePermissionsRequestSchema)` to create a new message.
+ */
+export const DescribePermissionsRequestSchema: GenMessage<DescribePermissionsRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 2);
+
+/**
+ * The operations that the caller may perform on one resource.
+ *
+ * @generated from message millstream.v1.Permissions
+ */
+export type Permissions = Message<"millstream.v1.Permissions"> & {
+  /**
+   * The operations, including implied ones such as DESCRIBE, but never ALL. Unless authorization is enforced, this lists every
+   * operation.
+   *
+   * @generated from field: repeated millstream.v1.AclOperation operations = 1;
+   */
+  operations: AclOperation[];
+};
+
+/**
+ * Describes the message millstream.v1.Permissions.
+ * Use `create(PermissionsSchema)` to create a new message.
+ */
+export const PermissionsSchema: GenMessage<Permissions> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 3);
+
+/**
+ * The response of `DescribePermissions`.
+ *
+ * @generated from message millstream.v1.DescribePermissionsResponse
+ */
+export type DescribePermissionsResponse = Message<"millstream.v1.DescribePermissionsResponse"> & {
+  /**
+   * The operations on the cluster.
+   *
+   * @generated from field: millstream.v1.Permissions cluster = 1;
+   */
+  cluster?: Permissions;
+
+  /**
+   * The operations that the ACLs allow on at least one possible topic name.
+   *
+   * @generated from field: millstream.v1.Permissions any_topic = 2;
+   */
+  anyTopic?: Permissions;
+
+  /**
+   * The operations that the ACLs allow on at least one possible group id.
+   *
+   * @generated from field: millstream.v1.Permissions any_group = 3;
+   */
+  anyGroup?: Permissions;
+
+  /**
+   * The operations on each requested topic, in the order of the request.
+   *
+   * @generated from field: repeated millstream.v1.Permissions topics = 4;
+   */
+  topics: Permissions[];
+
+  /**
+   * The operations on each requested group, in the order of the request.
+   *
+   * @generated from field: repeated millstream.v1.Permissions groups = 5;
+   */
+  groups: Permissions[];
+};
+
+/**
+ * Describes the message millstream.v1.DescribePermissionsResponse.
+ * Use `create(DescribePermissionsResponseSchema)` to create a new message.
+ */
+export const DescribePermissionsResponseSchema: GenMessage<DescribePermissionsResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_security_service, 4);
+
+/**
  * A password that the client has already hashed, as Kafka's tools do.
  *
  * @generated from message millstream.v1.SaltedPassword
@@ -125,7 +224,7 @@ export type SaltedPassword = Message<"millstream.v1.SaltedPassword"> & {
  * Use `create(SaltedPasswordSchema)` to create a new message.
  */
 export const SaltedPasswordSchema: GenMessage<SaltedPassword> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 2);
+  messageDesc(file_millstream_v1_security_service, 5);
 
 /**
  * The request of `AlterUser`. Set either `password`, or at least one of the other changes.
@@ -167,7 +266,7 @@ export type AlterUserRequest = Message<"millstream.v1.AlterUserRequest"> & {
  * Use `create(AlterUserRequestSchema)` to create a new message.
  */
 export const AlterUserRequestSchema: GenMessage<AlterUserRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 3);
+  messageDesc(file_millstream_v1_security_service, 6);
 
 /**
  * The response of `AlterUser`.
@@ -188,7 +287,7 @@ export type AlterUserResponse = Message<"millstream.v1.AlterUserResponse"> & {
  * Use `create(AlterUserResponseSchema)` to create a new message.
  */
 export const AlterUserResponseSchema: GenMessage<AlterUserResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 4);
+  messageDesc(file_millstream_v1_security_service, 7);
 
 /**
  * The request of `DeleteUser`.
@@ -209,7 +308,7 @@ export type DeleteUserRequest = Message<"millstream.v1.DeleteUserRequest"> & {
  * Use `create(DeleteUserRequestSchema)` to create a new message.
  */
 export const DeleteUserRequestSchema: GenMessage<DeleteUserRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 5);
+  messageDesc(file_millstream_v1_security_service, 8);
 
 /**
  * The response of `DeleteUser`.
@@ -230,7 +329,7 @@ export type DeleteUserResponse = Message<"millstream.v1.DeleteUserResponse"> & {
  * Use `create(DeleteUserResponseSchema)` to create a new message.
  */
 export const DeleteUserResponseSchema: GenMessage<DeleteUserResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 6);
+  messageDesc(file_millstream_v1_security_service, 9);
 
 /**
  * The request of `ListUsers`.
@@ -245,7 +344,7 @@ export type ListUsersRequest = Message<"millstream.v1.ListUsersRequest"> & {
  * Use `create(ListUsersRequestSchema)` to create a new message.
  */
 export const ListUsersRequestSchema: GenMessage<ListUsersRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 7);
+  messageDesc(file_millstream_v1_security_service, 10);
 
 /**
  * The public parameters of a SCRAM credential.
@@ -273,7 +372,7 @@ export type ScramCredentialInfo = Message<"millstream.v1.ScramCredentialInfo"> &
  * Use `create(ScramCredentialInfoSchema)` to create a new message.
  */
 export const ScramCredentialInfoSchema: GenMessage<ScramCredentialInfo> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 8);
+  messageDesc(file_millstream_v1_security_service, 11);
 
 /**
  * A user with a password.
@@ -301,7 +400,7 @@ export type User = Message<"millstream.v1.User"> & {
  * Use `create(UserSchema)` to create a new message.
  */
 export const UserSchema: GenMessage<User> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 9);
+  messageDesc(file_millstream_v1_security_service, 12);
 
 /**
  * The response of `ListUsers`.
@@ -322,7 +421,7 @@ export type ListUsersResponse = Message<"millstream.v1.ListUsersResponse"> & {
  * Use `create(ListUsersResponseSchema)` to create a new message.
  */
 export const ListUsersResponseSchema: GenMessage<ListUsersResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 10);
+  messageDesc(file_millstream_v1_security_service, 13);
 
 /**
  * An API token, without its secret.
@@ -371,7 +470,7 @@ export type Token = Message<"millstream.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 11);
+  messageDesc(file_millstream_v1_security_service, 14);
 
 /**
  * The request of `CreateToken`.
@@ -406,7 +505,7 @@ export type CreateTokenRequest = Message<"millstream.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 12);
+  messageDesc(file_millstream_v1_security_service, 15);
 
 /**
  * The response of `CreateToken`.
@@ -434,7 +533,7 @@ export type CreateTokenResponse = Message<"millstream.v1.CreateTokenResponse"> &
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 13);
+  messageDesc(file_millstream_v1_security_service, 16);
 
 /**
  * The request of `RevokeToken`.
@@ -455,7 +554,7 @@ export type RevokeTokenRequest = Message<"millstream.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 14);
+  messageDesc(file_millstream_v1_security_service, 17);
 
 /**
  * The response of `RevokeToken`.
@@ -470,7 +569,7 @@ export type RevokeTokenResponse = Message<"millstream.v1.RevokeTokenResponse"> &
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 15);
+  messageDesc(file_millstream_v1_security_service, 18);
 
 /**
  * The request of `ListTokens`.
@@ -485,7 +584,7 @@ export type ListTokensRequest = Message<"millstream.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 16);
+  messageDesc(file_millstream_v1_security_service, 19);
 
 /**
  * The response of `ListTokens`.
@@ -506,7 +605,7 @@ export type ListTokensResponse = Message<"millstream.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 17);
+  messageDesc(file_millstream_v1_security_service, 20);
 
 /**
  * A rule that allows or denies an operation. As a filter, an unset field matches every value.
@@ -569,7 +668,7 @@ export type Acl = Message<"millstream.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 18);
+  messageDesc(file_millstream_v1_security_service, 21);
 
 /**
  * The request of `CreateAcls`.
@@ -590,7 +689,7 @@ export type CreateAclsRequest = Message<"millstream.v1.CreateAclsRequest"> & {
  * Use `create(CreateAclsRequestSchema)` to create a new message.
  */
 export const CreateAclsRequestSchema: GenMessage<CreateAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 19);
+  messageDesc(file_millstream_v1_security_service, 22);
 
 /**
  * The response of `CreateAcls`.
@@ -611,7 +710,7 @@ export type CreateAclsResponse = Message<"millstream.v1.CreateAclsResponse"> & {
  * Use `create(CreateAclsResponseSchema)` to create a new message.
  */
 export const CreateAclsResponseSchema: GenMessage<CreateAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 20);
+  messageDesc(file_millstream_v1_security_service, 23);
 
 /**
  * The request of `DeleteAcls`.
@@ -639,7 +738,7 @@ export type DeleteAclsRequest = Message<"millstream.v1.DeleteAclsRequest"> & {
  * Use `create(DeleteAclsRequestSchema)` to create a new message.
  */
 export const DeleteAclsRequestSchema: GenMessage<DeleteAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 21);
+  messageDesc(file_millstream_v1_security_service, 24);
 
 /**
  * The response of `DeleteAcls`.
@@ -660,7 +759,7 @@ export type DeleteAclsResponse = Message<"millstream.v1.DeleteAclsResponse"> & {
  * Use `create(DeleteAclsResponseSchema)` to create a new message.
  */
 export const DeleteAclsResponseSchema: GenMessage<DeleteAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 22);
+  messageDesc(file_millstream_v1_security_service, 25);
 
 /**
  * The request of `ListAcls`.
@@ -681,7 +780,7 @@ export type ListAclsRequest = Message<"millstream.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 23);
+  messageDesc(file_millstream_v1_security_service, 26);
 
 /**
  * The response of `ListAcls`.
@@ -702,7 +801,7 @@ export type ListAclsResponse = Message<"millstream.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 24);
+  messageDesc(file_millstream_v1_security_service, 27);
 
 /**
  * The request of `CheckAccess`.
@@ -751,7 +850,7 @@ export type CheckAccessRequest = Message<"millstream.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 25);
+  messageDesc(file_millstream_v1_security_service, 28);
 
 /**
  * The response of `CheckAccess`.
@@ -793,7 +892,7 @@ export type CheckAccessResponse = Message<"millstream.v1.CheckAccessResponse"> &
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 26);
+  messageDesc(file_millstream_v1_security_service, 29);
 
 /**
  * The clients that a quota applies to. At least one field is set, and the empty string selects the default.
@@ -821,7 +920,7 @@ export type QuotaEntity = Message<"millstream.v1.QuotaEntity"> & {
  * Use `create(QuotaEntitySchema)` to create a new message.
  */
 export const QuotaEntitySchema: GenMessage<QuotaEntity> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 27);
+  messageDesc(file_millstream_v1_security_service, 30);
 
 /**
  * The quotas of one entity.
@@ -849,7 +948,7 @@ export type Quota = Message<"millstream.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 28);
+  messageDesc(file_millstream_v1_security_service, 31);
 
 /**
  * The request of `AlterQuotas`.
@@ -891,7 +990,7 @@ export type AlterQuotasRequest = Message<"millstream.v1.AlterQuotasRequest"> & {
  * Use `create(AlterQuotasRequestSchema)` to create a new message.
  */
 export const AlterQuotasRequestSchema: GenMessage<AlterQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 29);
+  messageDesc(file_millstream_v1_security_service, 32);
 
 /**
  * The response of `AlterQuotas`.
@@ -906,7 +1005,7 @@ export type AlterQuotasResponse = Message<"millstream.v1.AlterQuotasResponse"> &
  * Use `create(AlterQuotasResponseSchema)` to create a new message.
  */
 export const AlterQuotasResponseSchema: GenMessage<AlterQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 30);
+  messageDesc(file_millstream_v1_security_service, 33);
 
 /**
  * The request of `ListQuotas`.
@@ -921,7 +1020,7 @@ export type ListQuotasRequest = Message<"millstream.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 31);
+  messageDesc(file_millstream_v1_security_service, 34);
 
 /**
  * The response of `ListQuotas`.
@@ -942,7 +1041,7 @@ export type ListQuotasResponse = Message<"millstream.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_security_service, 32);
+  messageDesc(file_millstream_v1_security_service, 35);
 
 /**
  * The hash function of a SCRAM credential. The numbers are Kafka's.
@@ -1215,6 +1314,17 @@ export const SecurityService: GenService<{
     methodKind: "unary";
     input: typeof DescribeCallerRequestSchema;
     output: typeof DescribeCallerResponseSchema;
+  },
+  /**
+   * Lists the operations that the caller may perform, so that a user interface can hide the others. It needs no permission, and
+   * its response does not depend on whether the named resources exist.
+   *
+   * @generated from rpc millstream.v1.SecurityService.DescribePermissions
+   */
+  describePermissions: {
+    methodKind: "unary";
+    input: typeof DescribePermissionsRequestSchema;
+    output: typeof DescribePermissionsResponseSchema;
   },
   /**
    * Creates a user with a password, or changes the user's SCRAM credentials. Connections that used a replaced credential lose access.
