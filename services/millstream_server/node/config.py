@@ -209,7 +209,21 @@ class NodeConfig(BaseModel):
         "cors.allowed.origins",
         (),
         "Origins of the web pages that may call the node, each as scheme://host[:port]. These "
-        "pages have the same access as any client. Empty: no web page has access.",
+        "pages have the same access as any client. Empty: no web page has access, except the "
+        "console.",
+    )
+    console_enable: bool = _key(
+        "console.enable",
+        False,
+        "Serve the web console on the gRPC port. Nodes without the broker role ignore it. "
+        "`millstream up` turns it on.",
+    )
+    console_origins: tuple[str, ...] = _key(
+        "console.origins",
+        (),
+        "Further origins at which browsers open the console, each as scheme://host[:port], such as "
+        "a DNS name or a proxy. IP addresses, localhost and the host of advertised.listeners need "
+        "no entry.",
     )
     rack: str = _key("broker.rack", "", "Rack or zone of the node. Replicas are spread over racks.")
     controller_quorum_voters: tuple[str, ...] = _key(
@@ -487,7 +501,11 @@ class NodeConfig(BaseModel):
     )
 
     @field_validator(
-        "process_roles", "controller_quorum_voters", "cors_allowed_origins", mode="before"
+        "process_roles",
+        "controller_quorum_voters",
+        "cors_allowed_origins",
+        "console_origins",
+        mode="before",
     )
     @classmethod
     def _split_list(cls, value: object) -> object:
@@ -529,7 +547,7 @@ class NodeConfig(BaseModel):
     _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
 
-    @field_validator("cors_allowed_origins")
+    @field_validator("cors_allowed_origins", "console_origins")
     @classmethod
     def _check_origins(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(checked_origin, value))
@@ -638,6 +656,11 @@ class NodeConfig(BaseModel):
     def speaks_kafka(self) -> bool:
         """True if the node opens ``kafka.listener``."""
         return bool(self.kafka_listener) and set(self.process_roles) != {"metadata"}
+
+    @property
+    def serves_console(self) -> bool:
+        """True if the node serves the web console."""
+        return self.console_enable and "broker" in self.process_roles
 
     def kafka_address(self, bound_port: int) -> tuple[str, int]:
         """Host and port that Kafka clients connect to, given the port that the listener got."""

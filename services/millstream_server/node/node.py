@@ -49,6 +49,7 @@ from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
 from millstream_server.runtime.system.interfaces import Clock, Files
+from millstream_server.runtime.web.console import Console
 from millstream_server.runtime.web.front import WebFront
 from millstream_server.security.authentication.node_logins import NodeLogins
 from millstream_server.security.quotas.calls import CallQuotas
@@ -294,7 +295,7 @@ class Node:
                 ),
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
-                web=partial(WebFront, self._config.cors_allowed_origins),
+                web=partial(WebFront, self._config.cors_allowed_origins, console=self._console()),
                 budget=self._budget,
                 requires_login=self._config.authentication_mode == "required",
             )
@@ -303,6 +304,10 @@ class Node:
                 f"cannot listen on {self._config.listeners}: another program is using it; "
                 "choose another port"
             ) from None
+
+    def _console(self) -> Console | None:
+        config = self._config
+        return Console(settings.console_origins(config)) if config.serves_console else None
 
     def _bind_kafka(self, server: GrpcServer) -> KafkaServer | None:
         config = self._config

@@ -7,8 +7,10 @@ from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
+from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.network.tls import TlsFiles
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
+from millstream_server.runtime.web.console_origins import ConsoleOrigins
 from millstream_server.security.config import JwtConfig, SecurityConfig
 from millstream_server.storage.compaction.newest_keys import ENTRY_BYTES
 from millstream_server.storage.model.config import LogConfig
@@ -182,3 +184,10 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
         expiry_interval_ms=config.offsets_retention_check_interval_ms,
         record_bytes_max=config.message_max_bytes,
     )
+
+
+def console_origins(config: NodeConfig) -> ConsoleOrigins:
+    """The addresses at which browsers may use the node's console."""
+    host, _ = split_address(config.advertised_listeners or config.listeners)
+    scheme = "https" if config.has_tls else "http"
+    return ConsoleOrigins(scheme, host.lower(), config.console_origins)

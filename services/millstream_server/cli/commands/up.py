@@ -25,6 +25,7 @@ _METADATA_NODES = 3
 _COORDINATORS = 2
 _KAFKA_KEY = "kafka.listener"
 _ADMIN_KEY = "admin.listener"
+_CONSOLE_KEY = "console.enable"
 
 
 def up(
@@ -159,6 +160,8 @@ def _up_embedded(
     }
     loaded = load_node_config(config_path, os.environ, flags)
     flags["listeners"] = _with_fixed_port(loaded.config.listeners)
+    if _CONSOLE_KEY not in loaded.origins:
+        flags[_CONSOLE_KEY] = "true"
     if _ADMIN_KEY not in loaded.origins:
         flags[_ADMIN_KEY] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
     loaded = load_node_config(config_path, os.environ, flags)
@@ -280,6 +283,7 @@ def _up_cluster(
     shared = load_node_config(config_path, os.environ, flags)
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins}
+    config.setdefault(_CONSOLE_KEY, True)
     for key in ("listeners", _ADMIN_KEY):
         if key in config:
             invocation.output.note(

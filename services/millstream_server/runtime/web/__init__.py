@@ -3,5 +3,7 @@
     http1, or the transport's HTTP/2 → front → call → the table of calls
 
 A call uses ``rpc_translation`` for gRPC-Web and Connect, and ``otlp_endpoint`` for OTLP.
-``cors``, ``protocols``, ``statuses`` and ``json_messages`` decide and encode, without I/O.
+``front`` passes GET and HEAD requests to ``console``, which serves the web console's files.
+``cors``, ``console_origins``, ``protocols``, ``statuses`` and ``json_messages`` decide and encode,
+without I/O.
 """

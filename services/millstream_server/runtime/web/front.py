@@ -1,4 +1,5 @@
-"""Handles an HTTP request that is not gRPC: rejects it, serves a preflight, or runs a call."""
+"""Handles an HTTP request that is not gRPC: rejects it, serves a preflight or a file of the
+console, or runs a call."""
 
 import re
 from collections.abc import Callable, Iterable
@@ -20,16 +21,21 @@ from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
+from millstream_server.runtime.web.console import Console, authority_of
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.otlp_endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.web.protocols import WebProtocol
-from millstream_server.runtime.web.response import JSON, Response, respond_whole
+from millstream_server.runtime.web.response import JSON, Response, respond_text, respond_whole
 from millstream_server.runtime.web.rpc_translation import RpcTranslation
 from millstream_server.runtime.web.statuses import Status
 
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
 _ONLY_POST = "this port serves gRPC, gRPC-Web, Connect and OTLP calls, which are sent with POST"
+_ALLOW = (b"allow", b"OPTIONS, POST")
+# What a browser requests when a person enters the node's address.
+_PAGE_LOAD = (b"/", b"/favicon.ico")
+_NO_CONSOLE = "This node does not serve the web console: set console.enable=true on a broker."
 _CONTENT_TYPES = (
     "content-type must be application/json or application/proto for a unary method, "
     "application/connect+json or application/connect+proto for a stream, or "
@@ -54,10 +60,13 @@ class WebFront:
         on_refused: OnRefused,
         on_export_refused: OnRefused,
         patience_s: float = 60.0,
+        *,
+        console: Console | None = None,
     ) -> None:
         """``on_export_refused`` is called for a rejected OTLP request, and ``on_refused`` for any
         other. Clients get ``patience_s`` for the headers of a request, and again for its body."""
         self._origins = frozenset(origin.encode() for origin in origins)
+        self._console = console
         self._on_refused = on_refused
         self._patience_s = patience_s
         self._converter = Converter()
@@ -97,9 +106,13 @@ class WebFront:
             elif request.method == b"OPTIONS":
                 exchange.respond(204, fields + cors.preflight_fields(dict(request.fields)))
                 exchange.end(b"")
+            elif self._console is not None and _asks_for_file(request):
+                await self._console.answer(request, exchange, self._on_refused)
+            elif _asks_for_file(request) and request.path.partition(b"?")[0] in _PAGE_LOAD:
+                respond_text(request, exchange, 405, [*fields, _ALLOW], _NO_CONSOLE)
             else:
                 # Connect's GET is rejected too, because pages can send it without an origin header.
-                fields.append((b"allow", b"OPTIONS, POST"))
+                fields.append(_ALLOW)
                 raise _NoCall(405, Reason.UNSUPPORTED, _ONLY_POST)
         except _NoCall as refusal:
             if request.method != b"HEAD" and is_otlp(request):
@@ -111,13 +124,20 @@ class WebFront:
 
     def _admit(self, request: Request) -> Fields:
         """Check the origin, and return the headers for every response to this caller. The port's
-        own origin is checked too, because any page can obtain it by DNS rebinding."""
+        own origin is checked too, because any page can obtain it by DNS rebinding. Only
+        ``ConsoleOrigins`` makes exceptions, and those need no CORS headers."""
         origins = [value for name, value in request.fields if name == b"origin"]
         for origin in origins:
             if origin not in self._origins:
-                message = f"the origin {origin.decode('latin-1')!r} is not in cors.allowed.origins"
-                raise _NoCall(403, Reason.PERMISSION_DENIED, message)
-        return cors.response_fields(origins[0]) if origins else []
+                self._check_is_console(origin.decode("latin-1"), request)
+        return cors.response_fields(origins[0]) if origins and origins[0] in self._origins else []
+
+    def _check_is_console(self, origin: str, request: Request) -> None:
+        message = f"the origin {origin!r} is not in cors.allowed.origins"
+        if self._console is None:
+            raise _NoCall(403, Reason.PERMISSION_DENIED, message)
+        if not self._console.origins.may_call(origin, authority_of(request)):
+            raise _NoCall(403, Reason.PERMISSION_DENIED, f"{message} or console.origins")
 
     async def _call(
         self, find_handler: FindHandler, request: Request, exchange: Exchange, fields: Fields
@@ -137,6 +157,12 @@ class WebFront:
         translation = RpcTranslation(method, protocol, response, self._converter)
         call = WebCall(request, request.path.decode(), translation)
         await call.run(exchange, find_handler, self._patience_s)
+
+
+def _asks_for_file(request: Request) -> bool:
+    """True for a GET or HEAD request, unless it is a call that was sent with the wrong method."""
+    is_call = is_otlp(request) or is_public(request.path.decode("latin-1"))
+    return request.method in (b"GET", b"HEAD") and not is_call
 
 
 def _method_at(path: str) -> MethodDescriptor:

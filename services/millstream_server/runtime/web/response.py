@@ -1,11 +1,11 @@
-"""Writes the response to one call of gRPC-Web or Connect."""
+"""Writes responses: whole ones, and that of a call of gRPC-Web or Connect."""
 
 import asyncio
 from http import HTTPStatus
 
 import grpc
 
-from millstream.transport.exchange import Exchange
+from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
@@ -25,6 +25,19 @@ def respond_whole(
         status, [*fields, (b"content-type", content_type), (b"content-length", length)]
     )
     exchange.end(body)
+
+
+def respond_text(
+    request: Request, exchange: Exchange, status: int, fields: Fields, sentence: str
+) -> None:
+    """Send a sentence for a person to read in a browser."""
+    body = f"{sentence}\n".encode()
+    content = (
+        (b"content-type", b"text/plain; charset=utf-8"),
+        (b"content-length", b"%d" % len(body)),
+    )
+    exchange.respond(status, [*fields, *content])
+    exchange.end(b"" if request.method == b"HEAD" else body)
 
 
 class Response:
