@@ -18,6 +18,7 @@ from millstream.transport.frames import (
     header_frames,
     reset_stream,
     settings_frame,
+    window_update,
 )
 from millstream.transport.header_fields import encode_fields
 from millstream.transport.messages import prefix
@@ -102,6 +103,17 @@ def _unread_responses():
     return b"".join((no_window, *preflights, *unknown, frame(PING, 0, 0, bytes(8)) * 3000))
 
 
+def _unread_files():
+    """Fill the socket with the console's largest file, then add as many responses as possible."""
+    wide = settings_frame({INITIAL_WINDOW_SIZE: 16 * _MIB}) + window_update(0, 16 * _MIB)
+    host, asked = [(b"host", b"localhost")], [(b"access-control-request-headers", b"a" * 15_000)]
+    files = (headers(one, b"/console/vendor.js", b"", host, b"GET", end=True) for one in _ids(7))
+    preflights = (
+        headers(one, b"/", more=asked, method=b"OPTIONS", end=True) for one in _ids(20, 15)
+    )
+    return b"".join((wide, *files, *preflights))
+
+
 def _rapid_resets():
     return b"".join(headers(one, WATCH) + reset_stream(one, ErrorCode.CANCEL) for one in _ids(150))
 
@@ -134,6 +146,7 @@ def grpc_traffic():
         "many Connect streams": _watches(12, CONNECT_STREAM, _MANY_FIELDS),
         "endless headers": _endless_headers(),
         "unread responses": _unread_responses(),
+        "unread files": _unread_files(),
         "rapid resets": _rapid_resets(),
         "login with many headers": _logins(_WRONG_TOKEN + _MANY_FIELDS),
         "login with a long password": _logins(_WIDE_PASSWORD),

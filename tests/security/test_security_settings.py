@@ -12,6 +12,7 @@ from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 
+EXPOSED_CONSOLE = {"console.enable": True, "listeners": "0.0.0.0:9092", "plaintext.allow": True}
 TLS = {"tls.certificate.file": "c", "tls.key.file": "k", "tls.ca.file": "a"}
 CERTIFICATE = {
     "subject": (
@@ -100,6 +101,12 @@ def test_malformed_rules_are_a_configuration_error(rules):
         ({"tls.client.auth": "optional"}, ["tls.client.auth"]),
         ({"tls.principal.mapping.rules": "RULE:a/b/"}, ["tls.principal.mapping.rules"]),
         ({**TLS, "plaintext.credentials.allow": True}, ["plaintext.credentials.allow"]),
+        ({"console.enable": True}, []),
+        (EXPOSED_CONSOLE, ["anyone"]),
+        ({**EXPOSED_CONSOLE, **TLS}, []),
+        ({**EXPOSED_CONSOLE, "authentication.mode": "required"}, []),
+        ({**EXPOSED_CONSOLE, "process.roles": "metadata"}, []),
+        ({"console.origins": "https://console.example"}, ["console.origins"]),
     ],
 )
 def test_settings_that_have_no_effect_or_leave_the_cluster_open_cause_warnings(values, beginnings):

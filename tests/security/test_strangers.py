@@ -38,7 +38,7 @@ CHANNELS = {"grpcio": grpc.aio.insecure_channel, "own": Channel}
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    config = {"cors.allowed.origins": "https://app.example"}
+    config = {"cors.allowed.origins": "https://app.example", "console.enable": True}
     with secured_cluster(tmp_path_factory.mktemp("strangers"), config=config) as running:
         running.create_topic("logs")
         running.add_acls(acl("app", "WRITE", "topic:logs"))
@@ -85,6 +85,10 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
         gc.collect()
         return tracemalloc.get_traced_memory()[0]
 
+    if "files" in case:  # the first request loads the files, which all connections share
+        with closing(HTTPConnection("127.0.0.1", port)) as connection:
+            connection.request("HEAD", "/console/vendor.js")
+            assert connection.getresponse().status == 200
     monkeypatch.setattr(Authenticator, "log_in", log_in_slowly)
     async with AsyncExitStack() as stack:
         probe = await stack.enter_async_context(RawClient(port))

@@ -4,6 +4,7 @@ not errors, because a cluster passes through such states while security is turne
 from collections.abc import Iterator
 
 from millstream_server.node.config import NodeConfig
+from millstream_server.runtime.network.addresses import is_loopback, split_address
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES
 
 
@@ -27,9 +28,20 @@ def _open_access(config: NodeConfig) -> Iterator[str]:
             "anyone who can connect has full access, because authentication.mode is optional and "
             "ACLs are not enforced: set authentication.mode=required or authorization.mode=enforce"
         )
+    elif config.authentication_mode == "off" and _console_is_exposed(config):
+        yield (
+            f"anyone who can open the console at {config.listeners} has full access, because "
+            "authentication.mode is off: set authentication.mode=required"
+        )
+
+
+def _console_is_exposed(config: NodeConfig) -> bool:
+    return config.serves_console and not is_loopback(split_address(config.listeners)[0])
 
 
 def _unused_settings(config: NodeConfig) -> Iterator[tuple[str, str]]:
+    if config.console_origins and not config.console_enable:
+        yield "console.origins", "console.enable is false"
     if not config.has_tls:
         if config.tls_client_auth == "optional":
             yield "tls.client.auth", "tls.certificate.file is not set"

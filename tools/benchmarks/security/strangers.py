@@ -48,7 +48,7 @@ def _kib(port: str, data: bytes, *, tls: bool, raw: bool = False) -> int:
             authority = Authority(folder)
             settings |= authority.node("test", 1) | {"tls.client.auth": "optional"}
             context = None if raw else ssl.create_default_context(cafile=authority.ca)
-        node = EmbeddedNode(folder, cluster_id="test", **settings)
+        node = EmbeddedNode(folder, cluster_id="test", console_enable=True, **settings)
         node.start()
         stack.callback(node.kill)
         Path(f"/proc/{node.pid}/clear_refs").write_text("5")  # resets the peak

@@ -130,6 +130,7 @@ class Connection(asyncio.BufferedProtocol):
         self._block: tuple[int, bool, bytearray] | None = None
         self._settings_seen = False
         self._flushing = False
+        self._bulk_bytes = _BULK_BYTES
         self._floods = Floods(self.loop.time())
         self._received_s = self.loop.time()
         self._keepalive: asyncio.TimerHandle | None = None
@@ -139,7 +140,7 @@ class Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
         self.transport = transport = cast("asyncio.Transport", transport)
-        transport.set_write_buffer_limits(high=_BUFFERED_BYTES_MAX, low=_BUFFERED_BYTES_MAX // 4)
+        self._limit_writes()
         endpoint = transport.get_extra_info("socket")
         if endpoint is not None and endpoint.family in (socket.AF_INET, socket.AF_INET6):
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -194,6 +195,14 @@ class Connection(asyncio.BufferedProtocol):
 
     # Writing
 
+    def _limit_writes(
+        self, bulk_bytes: int = _BULK_BYTES, buffered_bytes_max: int = _BUFFERED_BYTES_MAX
+    ) -> None:
+        """Set the size of one write, and how much the transport may buffer before writes pause."""
+        self._bulk_bytes = bulk_bytes
+        if self.transport is not None and not self.transport.is_closing():
+            self.transport.set_write_buffer_limits(buffered_bytes_max, buffered_bytes_max // 4)
+
     def _wake(self) -> None:
         if not self._flushing and not self.outbox.full:
             self._flushing = True
@@ -206,7 +215,7 @@ class Connection(asyncio.BufferedProtocol):
         transport = self.transport
         if transport is None or transport.is_closing() or self.outbox.full:
             return
-        parts = self.outbox.take(_BULK_BYTES)
+        parts = self.outbox.take(self._bulk_bytes)
         if parts:
             self._write(b"".join(parts) if len(parts) > 1 else parts[0])
         if self.outbox.pending:

@@ -44,7 +44,7 @@ class Exchange(Protocol):
     def respond(self, status: int, fields: Fields) -> None:
         """Send the status and the headers of the response."""
 
-    async def write(self, data: bytes) -> None:
+    async def write(self, data: bytes | memoryview) -> None:
         """Send a part of the response; waits while the client does not read."""
 
     def end(self, data: bytes) -> None:

@@ -73,7 +73,7 @@ class Http2Exchange:
                 header_frames(self.stream.stream_id, block, FIRST_FRAME_MAX, end_stream=False)
             )
 
-    async def write(self, data: bytes) -> None:
+    async def write(self, data: bytes | memoryview) -> None:
         """See ``Exchange``."""
         if not self._lost:
             self._outbox.data(self.stream.outbox, data)

@@ -120,7 +120,7 @@ class Outbox:
             self._queue(stream)
         return False
 
-    def data(self, stream: StreamOutbox, data: bytes) -> None:
+    def data(self, stream: StreamOutbox, data: Part) -> None:
         """Send bytes as they are, without the prefix of a message."""
         if data:
             stream.parts.append(data)

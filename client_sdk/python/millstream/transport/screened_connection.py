@@ -17,6 +17,11 @@ from millstream.transport.stream import Stream
 _STREAMS_MAX = 8
 # A client that has not received the server's settings yet assumes a limit of 100 streams.
 _ABANDONED_MAX = 128
+# A stranger may download large files. It holds about twice this much of them in memory.
+_WRITE_BYTES = 16 * 1024
+# The frames that a stranger may send in a row while its socket is full. On a slow network, a
+# browser fills the socket with one file, and requests the next ones meanwhile.
+_STALLED_FRAMES_MAX = 24
 
 
 class ScreenedConnection(ServerConnection):
@@ -34,6 +39,7 @@ class ScreenedConnection(ServerConnection):
         self._stranger: Stranger | None = None
         self._screening: asyncio.Task[None] | None = None
         self._usual_abandoned_max = self._abandoned_max
+        self._stalled_frames = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
@@ -41,6 +47,7 @@ class ScreenedConnection(ServerConnection):
         super().connection_made(transport)
         if self._stranger is not None:
             self._abandoned_max = _ABANDONED_MAX
+            self._limit_writes(_WRITE_BYTES, _WRITE_BYTES)
             self._intake.parse, self._intake.always_reads_little = self._parse_frame, True
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -56,11 +63,14 @@ class ScreenedConnection(ServerConnection):
     def _log_in(self) -> None:
         self._stranger, self._abandoned_max = None, self._usual_abandoned_max
         self._intake.parse, self._intake.always_reads_little = self._parse, False
+        self._limit_writes()
         self.outbox.control(settings_frame({MAX_CONCURRENT_STREAMS: self._streams_max}))
 
     def _parse_frame(self, view: memoryview, frames_max: int) -> bytes:
         """Parse a single frame, so that parsing can stop right after the headers of a request."""
-        if self._stranger is not None and self._stranger.is_stalled():
+        is_stalled = self._stranger is not None and self._stranger.is_stalled()
+        self._stalled_frames = self._stalled_frames + 1 if is_stalled else 0
+        if self._stalled_frames > _STALLED_FRAMES_MAX:
             self.close(ErrorCode.ENHANCE_YOUR_CALM, STALLED)
         return self._parse(view, 1)
 

@@ -105,6 +105,7 @@ async def _send(file: StaticFile, request: Request, exchange: Exchange, fields: 
         fields.append((b"content-encoding", b"gzip"))
     exchange.respond(200, fields)
     if request.method != b"HEAD":
-        for start in range(0, len(chosen.body), _PART_BYTES):
-            await exchange.write(chosen.body[start : start + _PART_BYTES])
+        body = memoryview(chosen.body)
+        for start in range(0, len(body), _PART_BYTES):
+            await exchange.write(body[start : start + _PART_BYTES])
     exchange.end(b"")

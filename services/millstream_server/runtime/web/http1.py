@@ -25,6 +25,8 @@ from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
 
 _KEEPALIVE_PROBES = 3
+# Writes wait while this much is unsent. With TLS, the default is eight times as much.
+_BUFFERED_BYTES_MAX = 64 * 1024
 
 
 class Http1Connection(Accepted):
@@ -81,6 +83,7 @@ class Http1Connection(Accepted):
         """See ``asyncio.BaseProtocol``."""
         self._transport = cast("asyncio.Transport", transport)
         self._peer = address_of(transport.get_extra_info("peername"))
+        self._transport.set_write_buffer_limits(_BUFFERED_BYTES_MAX)
         self._begin_idling()
         if self._strangers is not None:
             self._stranger = self._strangers.add(self, self._transport)
@@ -256,9 +259,9 @@ class Http1Connection(Accepted):
         reason = responses.get(status, "")
         self._send(h11.Response(status_code=status, headers=fields, reason=reason))
 
-    async def write(self, data: bytes) -> None:
+    async def write(self, data: bytes | memoryview) -> None:
         """See ``Exchange``."""
-        self._send(h11.Data(data))
+        self._send(h11.Data(bytes(data)))
         await self._writable.wait()
 
     def end(self, data: bytes) -> None:
