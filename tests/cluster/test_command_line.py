@@ -85,6 +85,8 @@ def shell(tmp_path_factory: pytest.TempPathFactory, ports: list[int]) -> Iterato
     made = Shell(tmp_path_factory.mktemp("up") / "data", ports[0])
     said = made.up(ports[1])
     assert said.pop("kafkaBootstrapServers") == f"127.0.0.1:{ports[0] + 1}"
+    assert said.pop("consoleUrl") == f"http://{made.address}"
+    assert f"127.0.0.1:{ports[1]}" in Path(said.pop("prometheusConfig")).read_text()
     assert said == {"bootstrapServers": made.address, "dataDir": str(made.folder)}
     yield made
     made.close()

@@ -27,7 +27,7 @@ def write_connection(plan: ClusterPlan, pids: Mapping[str, int | None]) -> Path:
                 "role": node.role,
                 "nodeId": node.node_id,
                 "address": node.address,
-                "adminAddress": f"127.0.0.1:{node.admin_port}",
+                "adminAddress": node.admin_address,
                 "kafkaAddress": node.kafka_address,
                 "pid": pids.get(node.name),
                 "log": str(node.log_path),

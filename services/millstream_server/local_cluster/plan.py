@@ -21,7 +21,7 @@ _REPLICATION_FACTOR_MAX = 3
 class NodePlan:
     """The plan of one process of the cluster."""
 
-    # Role and number, such as "broker-1": used in output, and to choose a node to kill.
+    # Role and number, such as "broker-1": names the node's folder, and selects a node to kill.
     name: str
     role: str
     node_id: int
@@ -32,6 +32,16 @@ class NodePlan:
     config: Mapping[str, Any] = field(default_factory=dict)
     # 0: the node has no Kafka listener.
     kafka_port: int = 0
+
+    @property
+    def label(self) -> str:
+        """Role and node id, such as "broker 4": names the node in output for people."""
+        return f"{self.role} {self.node_id}"
+
+    @property
+    def admin_address(self) -> str:
+        """host:port of the admin port."""
+        return f"127.0.0.1:{self.admin_port}"
 
     @property
     def address(self) -> str:

@@ -328,4 +328,4 @@ class LocalCluster:
             process = self._processes.get(node.name)
         tail = [] if process is None else process.log_tail(_LOG_LINES_SHOWN)
         shown = "".join(f"\n  {line}" for line in tail)
-        return f"{node.name} {what}; the last lines of {node.log_path}:{shown}"
+        return f"{node.label} {what}; the last lines of {node.log_path}:{shown}"

@@ -65,7 +65,8 @@ class Cluster:
             producer = Producer(bootstrap_servers=cluster.bootstrap_servers)
 
     Everything is in memory, unless a ``folder`` is given, which keeps its data for the next
-    cluster. ``config`` has node settings, such as ``{"num.partitions": 3}``.
+    cluster. ``config`` has node settings, such as ``{"num.partitions": 3}``. As with the clients, a
+    setting can also be a keyword, with underscores for dots: ``console_enable=True``.
     """
 
     def __init__(
@@ -74,7 +75,9 @@ class Cluster:
         *,
         folder: str | Path | None = None,
         config: Mapping[str, Any] | None = None,
+        **settings: Any,
     ) -> None:
+        config = {**(config or {}), **{key.replace("_", "."): settings[key] for key in settings}}
         if brokers < 1:
             raise ValueError("a cluster needs at least one broker")
         _quiet.begin()
@@ -91,8 +94,8 @@ class Cluster:
             "kafka.listener": "127.0.0.1:0",
             "log.retention.check.interval.ms": _CHECK_MS,
             _OFFSETS_CHECK: _CHECK_MS,
-            "group.empty.retention.ms": 0 if _OFFSETS_CHECK in (config or {}) else _EMPTY_GROUP_MS,
-            **(config or {}),
+            "group.empty.retention.ms": 0 if _OFFSETS_CHECK in config else _EMPTY_GROUP_MS,
+            **config,
         }
         self._clock = MovingClock()
         self._nodes: dict[int, NodeThread] = {}

@@ -13,6 +13,7 @@ from millstream_server.cli.invocation.server_extra import load_node_config, requ
 from millstream_server.cli.local.secured_folder import SecuredFolder
 
 if TYPE_CHECKING:
+    from millstream_server.local_cluster.prometheus import ScrapeTarget
     from millstream_server.node.config import NodeConfig
 
 DATA_VARIABLE = "MILLSTREAM_DATA"
@@ -72,6 +73,14 @@ def up(
             max=64,
         ),
     ] = 0,
+    no_restart: Annotated[
+        bool,
+        typer.Option(
+            "--no-restart",
+            help="With `--brokers`, leave a node down after it exits, to rehearse an outage. "
+            "`kill -USR1` on this command starts such nodes again.",
+        ),
+    ] = False,
     sample: Annotated[
         bool,
         typer.Option(
@@ -106,13 +115,16 @@ def up(
     """Run Millstream on this machine.
 
     By default, one process runs all three roles and listens on loopback. Topics are created
-    automatically. Ctrl-C stops the cluster, and its data is kept for the next start.
+    automatically, and brokers serve the web console. Ctrl-C stops the cluster, and its data is kept
+    for the next start.
     """
     require_server()
     folder = Path(data or os.environ.get(DATA_VARIABLE) or DEFAULT_DATA)
     given = parse_assignments(settings or (), "-X")
     if kafka_port is not None and _KAFKA_KEY in given:
         raise CommandError(f"pass either --kafka-port or -X {_KAFKA_KEY}, not both")
+    if no_restart and not brokers:
+        raise CommandError("--no-restart needs --brokers: a single process is never restarted")
     if kafka_port == 0:
         given[_KAFKA_KEY] = ""
     secured = SecuredFolder(folder) if secure else None
@@ -123,7 +135,18 @@ def up(
     else:
         SecuredFolder(folder).check_not_secured("pass --secure")
     if brokers:
-        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given, sample, secured)
+        _up_cluster(
+            invocation,
+            folder,
+            port,
+            kafka_port,
+            brokers,
+            config,
+            given,
+            sample,
+            secured,
+            restarts=not no_restart,
+        )
     else:
         _up_embedded(invocation, folder, port, kafka_port, config, given, sample, secured)
 
@@ -179,9 +202,28 @@ def _up_embedded(
         flags["cluster.id"] = _secure_embedded(secured, node, [address, kafka_address])
         loaded = load_node_config(config_path, os.environ, flags)
     announcement = Announcement(
-        invocation.output, address, str(folder), kafka_address, sample=sample, secured=secured
+        invocation.output,
+        address,
+        str(folder),
+        kafka_address,
+        sample=sample,
+        secured=secured,
+        has_console=node.serves_console,
+        targets=_scrape_targets(node),
     )
     raise Finished(run_embedded(loaded, announcement))
+
+
+def _scrape_targets(node: "NodeConfig") -> list["ScrapeTarget"]:
+    """Return the admin port of the embedded node, unless it is disabled or not known in advance."""
+    from millstream_server.local_cluster.prometheus import ScrapeTarget
+    from millstream_server.runtime.network.addresses import own_address, split_address
+
+    host, port = split_address(node.admin_listener) if node.admin_listener else ("", 0)
+    if not port:
+        return []
+    roles = ",".join(node.process_roles)
+    return [ScrapeTarget(own_address(host, port), f"node {node.node_id}", roles)]
 
 
 def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list[str]) -> str:
@@ -268,6 +310,8 @@ def _up_cluster(
     given: dict[str, str],
     sample: bool,
     secured: SecuredFolder | None,
+    *,
+    restarts: bool,
 ) -> None:
     from millstream_server.cli.local.cluster_foreground import run_cluster
     from millstream_server.local_cluster import LocalCluster, PortsTakenError
@@ -323,7 +367,9 @@ def _up_cluster(
                 _check_kafka_port(invocation, wanted, node.kafka_port, is_asked=bool(kafka_port))
         if secured:
             secured.prepare(cluster.plan.cluster_id, node_ids)
-        raise Finished(run_cluster(cluster, invocation.output, sample, secured))
+        raise Finished(
+            run_cluster(cluster, invocation.output, secured, sample=sample, restarts=restarts)
+        )
 
 
 def _log_level(invocation: Invocation) -> str:

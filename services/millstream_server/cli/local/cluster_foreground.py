@@ -1,4 +1,4 @@
-"""Runs a local cluster in the foreground, and restarts any node that exits."""
+"""Runs a local cluster in the foreground, until a signal stops it."""
 
 import signal
 import threading
@@ -10,28 +10,45 @@ from millstream_metadata.metadata_version import highest_allowed
 from millstream_server.cli.invocation.failures import EXIT_OK, CommandError
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.local.announcement import VERSION_WAIT_S, Announcement
+from millstream_server.cli.local.node_watch import NodeWatch
 from millstream_server.cli.local.secured_folder import SecuredFolder
 from millstream_server.local_cluster import ClusterStartError, LocalCluster
+from millstream_server.local_cluster.prometheus import ScrapeTarget
 from millstream_server.local_cluster.readiness import metadata_version
 
 _WATCH_PERIOD_S = 0.5
 _VERSION_PERIOD_S = 0.05
-# The pause keeps a node that crashes repeatedly from using all the CPU.
-_RESTART_PAUSE_S = 2.0
 
 
 def run_cluster(
-    cluster: LocalCluster, output: Output, sample: bool, secured: SecuredFolder | None
+    cluster: LocalCluster,
+    output: Output,
+    secured: SecuredFolder | None,
+    *,
+    sample: bool,
+    restarts: bool,
 ) -> int:
     """Run the cluster until SIGINT or SIGTERM, and return the exit code.
 
-    A second signal during the shutdown kills the nodes. Raises CommandError if the cluster does not
+    A second signal during the shutdown kills the nodes. SIGUSR1 starts the nodes that are down,
+    which happens by itself only with ``restarts``. Raises CommandError if the cluster does not
     start.
     """
     from millstream_server.node.data_folder import DataFolderError
 
     addresses = cluster.bootstrap_servers, str(cluster.plan.folder), cluster.kafka_bootstrap
-    announcement = Announcement(output, *addresses, sample=sample, secured=secured)
+    announcement = Announcement(
+        output,
+        *addresses,
+        sample=sample,
+        secured=secured,
+        has_console=bool(cluster.plan.with_role("broker")[0].config.get("console.enable")),
+        targets=[
+            ScrapeTarget(one.admin_address, one.label, one.role) for one in cluster.plan.nodes
+        ],
+        cluster=cluster,
+    )
+    watch = NodeWatch(cluster, output, restarts=restarts)
     stopping = threading.Event()
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -42,12 +59,14 @@ def run_cluster(
     previous = {
         number: signal.signal(number, on_signal) for number in (signal.SIGINT, signal.SIGTERM)
     }
+    previous[signal.SIGUSR1] = signal.signal(signal.SIGUSR1, lambda *_: watch.ask_for_restart())
     try:
         with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
             cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
         _wait_for_metadata_version(cluster, output, stopping)
         announcement.ready()
-        _watch(cluster, output, stopping)
+        while not stopping.wait(_WATCH_PERIOD_S):
+            watch.check(time.monotonic())
     except _Stopped:
         pass
     except (ClusterStartError, DataFolderError) as error:
@@ -90,16 +109,3 @@ def _wait_for_metadata_version(
         if time.monotonic() >= deadline:
             output.note("the metadata version is not raised yet, so newer features are unavailable")
             return
-
-
-def _watch(cluster: LocalCluster, output: Output, stopping: threading.Event) -> None:
-    exited_at: dict[str, float] = {}
-    while not stopping.wait(_WATCH_PERIOD_S):
-        for name in cluster.ended():
-            now = time.monotonic()
-            if name not in exited_at:
-                exited_at[name] = now
-                output.note(f"{name} exited; restarting it in {_RESTART_PAUSE_S:g} s")
-            elif now - exited_at[name] >= _RESTART_PAUSE_S:
-                del exited_at[name]
-                cluster.restart(name)

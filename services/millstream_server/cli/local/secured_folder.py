@@ -27,7 +27,7 @@ class SecuredFolder:
         self.path = data_folder.absolute() / "security"
         self.ca_path = self.path / "ca.pem"
         self.admin_settings_path = self.path / "admin.properties"
-        self._token_path = self.path / "admin.token"
+        self.token_path = self.path / "admin.token"
         # Without it, the SCRAM salts of unknown users would change with the nodes' certificates.
         self._secret_path = self.path / "cluster.secret"
 
@@ -55,13 +55,13 @@ class SecuredFolder:
             "tls.client.auth": "optional",
             "authentication.mode": "required",
             "authorization.mode": "enforce",
-            "admin.token.file": str(self._token_path),
+            "admin.token.file": str(self.token_path),
             "cluster.secret.file": str(self._secret_path),
         }
 
     def admin_settings(self, bootstrap_servers: str) -> dict[str, str]:
         """Return the settings of a client that logs in with the admin token."""
-        token = {"token.file": str(self._token_path)}
+        token = {"token.file": str(self.token_path)}
         return files.client_tls_settings(self.path, bootstrap_servers) | token
 
     def write_admin_settings(self, bootstrap_servers: str) -> None:
@@ -92,7 +92,7 @@ class SecuredFolder:
         self.path.mkdir(mode=0o700, exist_ok=True)
         self.path.chmod(0o700)  # A folder that was restored from a backup may have lost its mode.
         ca = ca or DevelopmentCa.create(self.path, cluster_id)
-        for path in (self._token_path, self._secret_path):
+        for path in (self.token_path, self._secret_path):
             if not path.exists():
                 secret = f"{secrets.token_hex(32)}\n".encode()
                 files.write_file(path, secret, is_secret=True, replace=False)

@@ -1,4 +1,4 @@
-"""Which port ``millstream up`` gives to Kafka clients. No node is started."""
+"""Which ports and settings ``millstream up`` gives to its nodes. No node is started."""
 
 import socket
 
@@ -24,7 +24,7 @@ def up(port, tmp_path, monkeypatch):
     )
     monkeypatch.setattr(
         "millstream_server.cli.local.cluster_foreground.run_cluster",
-        lambda cluster, *_: said.append(cluster.kafka_bootstrap) or 0,
+        lambda cluster, *_, **__: said.append(cluster.kafka_bootstrap) or 0,
     )
 
     def run(*arguments):
@@ -76,3 +76,31 @@ def test_the_configuration_can_switch_the_admin_port_off(port, tmp_path, monkeyp
 def test_a_cluster_says_that_it_keeps_its_admin_ports(up, capsys):
     assert up("--brokers", 1, "-X", "admin.listener=")
     assert "admin.listener is ignored" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("brokers", [0, 1])
+def test_the_console_is_on_unless_the_configuration_turns_it_off(
+    port, tmp_path, monkeypatch, brokers
+):
+    enabled = []
+    monkeypatch.setattr(
+        "millstream_server.cli.local.embedded.run_embedded",
+        lambda loaded, _: enabled.append(loaded.config.console_enable) or 0,
+    )
+    monkeypatch.setattr(
+        "millstream_server.cli.local.cluster_foreground.run_cluster",
+        lambda cluster, *_, **__: (
+            enabled.append(cluster.node("broker-1").config["console.enable"]) or 0
+        ),
+    )
+    command = ["up", "--data", str(tmp_path), "--port", str(port), "--brokers", str(brokers)]
+    main(command)
+    main([*command, "-X", "console.enable=false"])
+    monkeypatch.setenv("MILLSTREAM_CONSOLE__ENABLE", "false")
+    main(command)
+    assert enabled == [True, False, False]
+
+
+def test_no_restart_needs_a_cluster_of_several_processes(up, capsys):
+    assert up("--no-restart") is None
+    assert "--no-restart needs --brokers" in capsys.readouterr().err

@@ -156,7 +156,7 @@ def test_a_node_that_ends_at_once_is_reported_with_its_log(tmp_path: Path):
 
 def test_a_node_that_is_never_ready_is_reported_and_everything_is_ended(cluster: LocalCluster):
     never = LocalCluster(cluster.plan, command=command, ready=lambda node: False, prepare=prepare)
-    with pytest.raises(ClusterStartError, match=r"metadata-1 was not ready after 0\.1 s"):
+    with pytest.raises(ClusterStartError, match=r"metadata 1 was not ready after 0\.1 s"):
         never.start(timeout_s=0.1)
     assert len(never.ended()) == 3
 
