@@ -45,6 +45,9 @@ OF_ROLE = {
         "millstream_topic_bytes_out_total",
         "millstream_topic_records_in_total",
         "millstream_topic_records_out_total",
+        "millstream_topic_size_bytes",
+        "millstream_topic_replica_lag_records",
+        "millstream_topic_replica_lag_seconds",
         "millstream_request_duration_seconds_bucket",
         "millstream_request_stage_seconds_sum",
         "millstream_partition_log_start_offset",
@@ -213,6 +216,7 @@ def test_the_values_are_those_of_the_load(scrapes: Scrapes) -> None:
     assert total("partition_high_watermark", **logs) == REPLICAS * RECORDS
     assert total("partition_in_sync_replicas", **logs) == PARTITIONS * REPLICAS * REPLICAS
     assert total("partition_replicas", **logs) == PARTITIONS * REPLICAS * REPLICAS
+    assert total("topic_size_bytes", **logs) == total("partition_size_bytes", **logs) > 0
     assert total("partition_under_replicated") == 0
     assert total("partition_offline") == 0
     assert total("replica_lag_records") == 0

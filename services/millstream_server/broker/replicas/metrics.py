@@ -1,5 +1,6 @@
 """The broker's metrics. The counters are converted to Prometheus series at each scrape."""
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 
 from prometheus_client import CollectorRegistry
@@ -96,7 +97,10 @@ class BrokerMetrics(Collector):
             yield from self._topics()
         if self._replicas is not None:
             yield from self._storage(self._replicas)
-            yield from self._partitions(self._replicas)
+            if self._level != "cluster":
+                yield from self._topic_logs(self._replicas)
+            if self._level == "partition":
+                yield from self._partitions(self._replicas)
 
     def _requests(self) -> Iterator[Metric]:
         counters = self._counters
@@ -218,10 +222,48 @@ class BrokerMetrics(Collector):
             gauge.add_metric((self._path,), value)
             yield gauge
 
+    def _topic_logs(self, replicas: Replicas) -> Iterator[Metric]:
+        """Yield the size and the replica lag of each topic, which need no series per partition."""
+        sizes: Counter[str] = Counter()
+        lags: dict[tuple[str, int], tuple[int, int]] = {}
+        now_ms = replicas.context.clock.monotonic_ms()
+        for replica in tuple(replicas.by_key.values()):
+            state = replica.state
+            sizes[state.topic] += replica.log.size_bytes
+            if not state.leading:
+                continue
+            for node_id in state.replicas:
+                lag_records, lag_ms = lags.get((state.topic, node_id), (0, 0))
+                lags[state.topic, node_id] = (
+                    max(lag_records, state.lag_records(node_id)),
+                    max(lag_ms, state.lag_ms(node_id, now_ms)),
+                )
+        size = GaugeMetricFamily(
+            "millstream_topic_size_bytes",
+            "Bytes of the segments of the topic's replicas on this broker.",
+            labels=("topic",),
+        )
+        for topic, size_bytes in sizes.items():
+            size.add_metric((topic,), size_bytes)
+        records = GaugeMetricFamily(
+            "millstream_topic_replica_lag_records",
+            "A follower's highest lag in records among the topic's partitions that this broker "
+            "leads.",
+            labels=("topic", "replica"),
+        )
+        seconds = GaugeMetricFamily(
+            "millstream_topic_replica_lag_seconds",
+            "A follower's highest lag in seconds among the topic's partitions that this broker "
+            "leads.",
+            labels=("topic", "replica"),
+        )
+        for (topic, node_id), (lag_records, lag_ms) in lags.items():
+            records.add_metric((topic, str(node_id)), lag_records)
+            seconds.add_metric((topic, str(node_id)), lag_ms / 1000)
+        yield from (size, records, seconds)
+
     def _partitions(self, replicas: Replicas) -> Iterator[Metric]:
         here = tuple(replicas.by_key.values())
-        if self._level != "partition":
-            return
         # This blocks the event loop, so each partition's labels are built once for all series.
         labelled = [
             (replica, {"topic": replica.state.topic, "partition": str(replica.state.number)})

@@ -389,6 +389,23 @@ async def test_metrics_tell_what_happened(broker: BrokerNode) -> None:
     call.cancel()
 
 
+@pytest.mark.parametrize("level", ["cluster", "topic", "partition"])
+async def test_topic_size_and_replica_lag_need_only_the_topic_level(
+    start_broker: StartBroker, level: str
+) -> None:
+    broker = await start_broker(config=BrokerConfig(metrics_level=level))
+    await append(broker, await broker.lead("logs", partitions=2))
+    size_bytes = sum(broker.replica("logs", number).log.size_bytes for number in range(2))
+    found = [
+        broker.scrape("millstream_topic_size_bytes", topic="logs"),
+        broker.scrape("millstream_topic_replica_lag_records", topic="logs", replica="1"),
+        broker.scrape("millstream_topic_replica_lag_seconds", topic="logs", replica="1"),
+    ]
+    assert found == ([None] * 3 if level == "cluster" else [size_bytes, 0, 0])
+    of_partition = broker.scrape("millstream_partition_size_bytes", topic="logs", partition="0")
+    assert (of_partition is not None) == (level == "partition")
+
+
 @pytest.mark.parametrize(
     "changes",
     [
