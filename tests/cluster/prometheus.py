@@ -1,11 +1,10 @@
 """A Prometheus on loopback that scrapes a local cluster with the configuration that we ship."""
 
 import json
-import re
 import time
 import urllib.parse
 import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Self
 
@@ -74,11 +73,15 @@ class Prometheus:
         self._process.kill()
         self._ports.close()
 
-    def query(self, expression: str) -> list[float]:
-        """The current values of an expression."""
+    def series(self, expression: str) -> list[tuple[dict[str, str], float]]:
+        """The labels and the current value of each series of an expression."""
         path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
         found = json.loads(self._get(path))["data"]["result"]
-        return [float(one["value"][1]) for one in found]
+        return [(one["metric"], float(one["value"][1])) for one in found]
+
+    def query(self, expression: str) -> list[float]:
+        """The current values of an expression."""
+        return [value for _, value in self.series(expression)]
 
     def firing(self) -> set[str]:
         """The names of the firing alerts, without their first word."""
@@ -111,15 +114,3 @@ class Prometheus:
         with urllib.request.urlopen(f"http://{self._address}{path}", timeout=30) as answer:
             text: bytes = answer.read()
             return text
-
-
-def panel_queries() -> Iterator[tuple[str, str]]:
-    """Titles of all panels with their expressions, for all clusters, topics and groups."""
-    filled = {"__rate_interval": "10s", "__range": "1m"}
-    # ".*" would also match series that lack the label by which the user filters.
-    filled.update(cluster=".+", topic=".+", group=".+")
-    for path in sorted((DEPLOY / "grafana").glob("*.json")):
-        for panel in json.loads(path.read_text())["panels"]:
-            for target in panel.get("targets", ()):
-                expression = re.sub(r"\$(\w+)", lambda name: filled[name[1]], target["expr"])
-                yield f"{panel['title']}: {target['refId']}", expression

@@ -1,7 +1,9 @@
 """A real Prometheus monitors a small cluster with the configuration in deploy/. Every dashboard
-panel has data, and each alert fires for its fault and clears afterwards."""
+panel has data, the overview names the nodes that are down, and each alert fires for its fault and
+clears afterwards."""
 
 import contextlib
+import itertools
 import math
 import resource
 import shutil
@@ -16,7 +18,8 @@ import yaml
 
 from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus, panel_queries
+from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
+from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
 from tests.cluster.replicated import wait_until
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
@@ -96,24 +99,39 @@ class Watched:
             producer.send_and_wait(TOPIC, b"line")
         self.unread += 1
 
-    def restart(self, *names: str) -> None:
-        """kill -9, and start again."""
-        for name in names:
-            self.cluster.kill(name)
-            self.cluster.restart(name)
 
-
-def check_panels(prometheus: Prometheus) -> None:
-    """Wait until every query of the dashboards returns numbers."""
-    empty = dict(panel_queries())
-    deadline_s = time.monotonic() + 90
-    while empty and time.monotonic() < deadline_s:
+def check_panels(prometheus: Prometheus, admin: Admin) -> None:
+    """Wait until every query of the dashboards returns numbers, with the labels that it shows."""
+    empty = {
+        f"{name}: {target['refId']}": (expression, labels_shown(panel, target))
+        for name, panel in all_panels()
+        for target, expression in zip(panel["targets"], expressions(panel), strict=True)
+    }
+    deadline_s = time.monotonic() + 120
+    for retention_ms in itertools.count(86_400_000):
+        # The commit latency has a value only while the metadata changes.
+        admin.alter_configs({TOPIC: {"retention.ms": retention_ms}})
         time.sleep(INTERVAL_S)
-        for title, expression in tuple(empty.items()):
-            values = prometheus.query(expression)
-            if values and not any(map(math.isnan, values)):
-                del empty[title]
-    assert not empty
+        for name, (expression, shown) in tuple(empty.items()):
+            found = prometheus.series(expression)
+            assert all(shown <= labels.keys() for labels, _ in found), name
+            if found and not any(math.isnan(value) for _, value in found):
+                del empty[name]
+        if not empty:
+            return
+        assert time.monotonic() < deadline_s, f"no data: {list(empty)}"
+
+
+def wait_overview(viewer: Viewer, health: str, *down: str) -> None:
+    """Wait until the overview shows this health, and exactly these nodes as down."""
+    wait_until(
+        lambda: (
+            viewer.states("overview/Health") == {"Health": health}
+            and viewer.legends("overview/Nodes down").keys() == set(down)
+        ),
+        f"the overview shows {health} and {down}",
+        INTERVAL_S,
+    )
 
 
 def open_descriptors(pid: int) -> int:
@@ -148,15 +166,18 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         cluster,
         Prometheus(tmp_path / "prometheus", cluster.plan, rules) as prometheus,
     ):
+        viewer = Viewer(prometheus)
         seen = prometheus.wait_firing("NotScraped")
+        wait_overview(viewer, "No metrics", "Unknown")
         cluster.start()
         with Admin.from_config(watched.client) as admin:
             settings = {"min.insync.replicas": "2", "flush.mode": "page_cache"}
             admin.create_topics([NewTopic(TOPIC, 2, 2, settings)])
             with pytest.raises(MillstreamError):
                 admin.delete_records({TopicPartition(TOPIC, 0): 1 << 40})
-        with watched.traffic():
-            check_panels(prometheus)
+            with watched.traffic():
+                check_panels(prometheus, admin)
+        wait_overview(viewer, "Healthy", "None")
         seen |= prometheus.wait_firing("CertificateExpires")
         prometheus.wait_quiet("CertificateExpires")
 
@@ -177,11 +198,19 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             "DiskRefusesAppends",
             "JwksUnavailable",
         )
+        lags = [f"{board}/Consumer lag in records" for board in ("overview", "topics", "groups")]
+        wait_until(
+            lambda: all(viewer.legends(name).get(GROUP, 0) > 0 for name in lags),
+            "the dashboards show the group's lag",
+            INTERVAL_S,
+        )
         hidden_jwks.rename(watched.jwks)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         (disk / "filler").unlink()
         watched.authority.node(CLUSTER_ID, COORDINATOR_ID)
-        watched.restart("coordinator-1")
+        cluster.kill("coordinator-1")
+        wait_overview(viewer, "No coordinator", "coordinator 4")
+        cluster.restart("coordinator-1")
         with watched.traffic():
             pass
         prometheus.wait_quiet()
@@ -196,10 +225,16 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         )
         for name in ("broker-1", "broker-2"):
             cluster.kill(name)
-        watched.restart("coordinator-1")
+        cluster.kill("coordinator-1")
+        cluster.restart("coordinator-1")
         seen |= prometheus.wait_firing("NodeDown", "PartitionsWithoutLeader", "CoordinatorLoading")
+        wait_overview(viewer, "Partitions offline", "broker 2", "broker 3")
         cluster.kill("metadata-1")
         seen |= prometheus.wait_firing("NoController")
+        wait_overview(viewer, "No controller", "metadata 1", "broker 2", "broker 3")
+        assert viewer.legends("overview/Controller").keys() == {"None"}
+        assert viewer.legends("overview/Offline partitions") == {}
+        assert viewer.states("quorum/Voter state") == {"node 1": "Down"}
         shutil.rmtree(log)  # the log that the broker created in its place
         log.with_name("away").rename(log)
         cluster.restart("metadata-1")

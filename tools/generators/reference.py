@@ -295,7 +295,7 @@ def metrics() -> str:
 {NOTE}
 
 Every node serves Prometheus metrics at `/metrics` on its admin port. Histograms have the series `_bucket`, `_sum` and
-`_count`. For the scrape configuration, the alerts and the dashboard, see [monitoring](deploy.md#monitoring).
+`_count`. See also the [scrape configuration and alerts](deploy.md#monitoring), and the [Grafana dashboards](dashboards.md).
 
 A broker reports metrics for each partition unless `metrics.level` is `topic` or `cluster`. A broker that is down reports nothing, so
 the active controller reports the cluster-wide counts, such as the number of under-replicated partitions.

@@ -1,0 +1,1 @@
+"""The Grafana dashboards: ``overview``, ``topics``, ``groups`` and ``quorum``, and their parts."""
