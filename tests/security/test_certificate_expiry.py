@@ -15,6 +15,7 @@ from millstream.testing import Cluster
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import metadata_service_pb2_grpc as metadata_grpc
 from tests.fakes.certificate_authority import Authority, node_name
+from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S
 
@@ -114,8 +115,9 @@ def settings(cluster, authority, files):
 
 
 def test_expiry_closes_only_the_connections_of_clients_and_only_with_authentication(
-    stack, cluster, authority, node_tls
+    stack, cluster, authority, node_tls, monkeypatch
 ):
+    await_first_attempt(monkeypatch)
     unsecured = stack.enter_context(Cluster(config=node_tls))
     node_files = authority.issue("other", node_name("test", 9), days=LIFETIME_DAYS)
     files = authority.issue("brief", days=LIFETIME_DAYS)

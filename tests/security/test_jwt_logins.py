@@ -30,6 +30,7 @@ from millstream_server.node.node import Node, NodeStartError
 from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from millstream_server.security.authentication.jwt.verification import SKEW_MS
+from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.identity_provider import Provider, Signer
 from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S, Client, acl, error_from, secured_cluster
@@ -106,9 +107,13 @@ def test_otlp_accepts_a_jwt_over_http_and_grpc(secured):
         assert not stub.Export(request).HasField("partial_success")
 
 
-def test_a_subscription_ends_when_its_jwt_expires(secured):
-    responses = subscribe(secured.client(short_lived()))
-    error = error_from(lambda: list(responses))
+def test_a_subscription_ends_when_its_jwt_expires(tmp_path, provider):
+    with secured_cluster(tmp_path, config=provider.settings) as secured:
+        secured.add_acls(acl("app", "READ", "topic:logs"))
+        publish(secured.admin)
+        responses = subscribe(secured.client(SIGNER.sign(exp=time.time() + 3600)))
+        secured.cluster.advance(3600 + SKEW_MS / 1000)
+        error = error_from(lambda: list(responses))
     assert (error.reason, error.message) == (Reason.UNAUTHENTICATED, "the token has expired")
 
 
@@ -208,7 +213,8 @@ async def test_aiokafka_reconnects_with_a_new_jwt(secured, logins):
             await producer.send_and_wait("logs", b"line")
 
 
-def test_a_jwks_that_cannot_be_loaded_is_named_by_the_command_line(provider):
+def test_a_jwks_that_cannot_be_loaded_is_named_by_the_command_line(provider, monkeypatch):
+    await_first_attempt(monkeypatch)
     config = provider.settings | {"authentication.mode": "optional"}
     with Provider() as broken:
         broken.respond = lambda stream: stream.write(b"HTTP/1.1 404 Not Found\r\n\r\n")

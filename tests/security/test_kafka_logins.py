@@ -22,6 +22,7 @@ from millstream_server.security.authentication.authenticator import Authenticato
 from millstream_server.security.authentication.scram import credential_of
 from millstream_server.security.authentication.scram_exchange import ScramExchange
 from millstream_server.security.quotas.accounts import Accounts
+from tests.fakes.held_timers import HELD_S, HeldTimers
 from tests.fakes.reading import until
 from tests.security.kafka_clients import confluent_settings, python_settings
 from tests.security.secured import TIMEOUT_S, secured_cluster
@@ -300,12 +301,15 @@ def test_a_raw_frame_of_one_byte_is_served_while_the_cluster_has_quotas(wire, ca
 
 
 def test_only_connections_without_a_login_are_closed_at_the_time_limit(tmp_path, monkeypatch):
-    monkeypatch.setattr(limits, "Limits", partial(limits.Limits, login_ms_max=1000))
+    monkeypatch.setattr(limits, "Limits", partial(limits.Limits, login_ms_max=1000 * HELD_S))
+    time_limits = HeldTimers(monkeypatch)
     with secured_cluster(tmp_path) as secured, ExitStack() as stack:
         known = stack.enter_context(closing(Wire(secured)))
         assert known.log_in(secured.admin_token) == 0
         silent, stalled = (stack.enter_context(closing(Wire(secured))) for _ in range(2))
         assert stalled.handshake() == 0
+        until(lambda: len(time_limits) == 3)
+        time_limits.expire()
         assert (silent.receive(), stalled.receive()) == (None, None)
         assert known.is_served()
 

@@ -6,8 +6,9 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 
+import grpc
 import pytest
 
 import millstream
@@ -21,6 +22,7 @@ from millstream import (
     TopicPartition,
     UnauthenticatedError,
 )
+from millstream._client.authenticator import Authenticator
 from millstream.compat import confluent
 from millstream.logging import MillstreamHandler
 from millstream.logging.delivery import Delivery
@@ -30,6 +32,7 @@ from millstream.testing import Cluster
 from millstream.v1 import security_service_pb2 as pb
 from millstream_server.cli.main import main
 from tests.fakes.certificate_authority import Authority
+from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.reading import read, until
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
 
@@ -96,6 +99,42 @@ class Polls:
             self.errors.append(error)
 
 
+class ExpiringTokens:
+    """The token callback of one client. Its tokens expire only when the test advances the clock of
+    the nodes, whatever expiry it reports."""
+
+    def __init__(self, secured, user, reports_expiry):
+        self._secured, self._user, self._reports_expiry = secured, user, reports_expiry
+        self.lifetime_s = 3600
+        # The lifetime of each token, by its header.
+        self.issued, self.threads = {}, set()
+
+    def __call__(self):
+        self.threads.add(threading.current_thread().name)
+        lifetime_s = self.lifetime_s
+        secret = issue(self._secured, self._user, 1000 * lifetime_s).secret
+        self.issued[f"Bearer {secret}"] = lifetime_s
+        return (secret, time.time() + 1) if self._reports_expiry else secret
+
+    def is_current_among(self, headers):
+        return any(self.issued.get(header) == self.lifetime_s for header in list(headers))
+
+
+@pytest.fixture
+def accepted(monkeypatch):
+    """The authorization headers of the calls that nodes have accepted."""
+    headers, on_response = set(), Authenticator._on_response
+
+    def record(authenticator, address, credential, code, reason):
+        trailers = on_response(authenticator, address, credential, code, reason)
+        if code is grpc.StatusCode.OK:
+            headers.add(credential.header)
+        return trailers
+
+    monkeypatch.setattr(Authenticator, "_on_response", record)
+    return headers
+
+
 class Rebalances(RebalanceListener):
     def __init__(self):
         self.events = []
@@ -155,7 +194,9 @@ def test_a_token_works_over_tls_without_a_client_certificate(tmp_path):
         assert cluster.leader("encrypted") == 1
 
 
-def test_a_failed_tls_connection_names_the_setting(secured, tmp_path):
+def test_a_failed_tls_connection_names_the_setting(secured, tmp_path, monkeypatch):
+    await_first_attempt(monkeypatch)
+
     def setting_of(**options):
         with pytest.raises(millstream.UnavailableError) as caught:
             Admin(security_protocol="SSL", default_api_timeout_ms=1000, **options)
@@ -292,36 +333,41 @@ def test_running_clients_work_again_when_the_token_file_is_replaced(secured, tmp
 
 
 @pytest.mark.parametrize("reports_expiry", [True, False])
-def test_expiring_tokens_cause_no_loss_no_duplicate_and_no_rebalance(secured, reports_expiry):
-    name = f"expiring-{reports_expiry}"
-    secured.create_topic(name, partitions=2)
-    secured.add_acls(acl(name, "ALL", f"topic:{name}"), acl(name, "READ", f"group:{name}"))
-    threads = []
-
-    def callback():
-        threads.append(threading.current_thread().name)
-        issued = issue(secured, name, lifetime_ms=1_500)
-        expiry = issued.token.expires_at_ms / 1000
-        return (issued.secret, expiry) if reports_expiry else issued.secret
-
-    options, rebalances, receipts = settings(secured, token_callback=callback), Rebalances(), []
-    with (
-        Producer(**options) as producer,
-        Consumer(group_id=name, auto_offset_reset="earliest", **options) as consumer,
-    ):
-        consumer.subscribe([name], listener=rebalances)
+def test_expiring_tokens_cause_no_loss_no_duplicate_and_no_rebalance(
+    tmp_path, accepted, reports_expiry
+):
+    name, rebalances, receipts = "expiring", Rebalances(), []
+    with ExitStack() as stack:
+        secured = stack.enter_context(secured_cluster(tmp_path, brokers=2))
+        secured.create_topic(name, partitions=2)
+        secured.add_acls(acl(name, "ALL", f"topic:{name}"), acl(name, "READ", f"group:{name}"))
+        callbacks = [ExpiringTokens(secured, name, reports_expiry) for _ in range(2)]
+        writing, reading = (settings(secured, token_callback=one) for one in callbacks)
+        producer = stack.enter_context(Producer(**writing))
+        consumer = Consumer(group_id=name, auto_offset_reset="earliest", **reading)
+        stack.enter_context(consumer).subscribe([name], listener=rebalances)
         polls = Polls(consumer)
 
         def send():
             receipts.append(producer.send(name, str(len(receipts)), partition=len(receipts) % 2))
-            return len(threads) >= 6
+            return True
 
-        polls.until(send)
+        polls.until(lambda: send() and polls.values)
+        for lifetime_s in (3600, 7200):
+            for one in callbacks:
+                one.lifetime_s = 2 * lifetime_s
+            if reports_expiry:  # the clients renew their tokens before a node rejects them
+                polls.until(
+                    lambda: send() and all(one.is_current_among(one.issued) for one in callbacks)
+                )
+            accepted.clear()
+            secured.cluster.advance(lifetime_s)
+            polls.until(lambda: send() and all(one.is_current_among(accepted) for one in callbacks))
         assert not any(receipt.exception(TIMEOUT_S) for receipt in receipts)
         polls.until(lambda: len(polls.values) >= len(receipts))
         assert sorted(map(int, polls.values)) == list(range(len(receipts)))
         assert (polls.errors, rebalances.events) == ([], ["assigned"])
-    assert set(threads) == {"millstream-token"}
+    assert [one.threads for one in callbacks] == [{"millstream-token"}] * 2
 
 
 async def test_a_tail_continues_with_the_next_token_of_an_async_callback(secured):
@@ -345,7 +391,9 @@ async def test_a_tail_continues_with_the_next_token_of_an_async_callback(secured
         await hits.aclose()
 
 
-def test_a_failing_callback_is_reported_without_its_message_and_retried(secured, caplog):
+def test_a_failing_callback_is_reported_without_its_message_and_retried(
+    secured, caplog, monkeypatch
+):
     """Kafka showed secrets in its responses (CVE-2019-12399)."""
     results = [ValueError("client_secret=hunter2"), None, secured.admin_token]
 
@@ -359,6 +407,7 @@ def test_a_failing_callback_is_reported_without_its_message_and_retried(secured,
     assert "token_callback raised ValueError at" in caplog.text
     assert "token_callback must return a string" in caplog.text
     assert "hunter2" not in caplog.text
+    await_first_attempt(monkeypatch)
     with pytest.raises(UnauthenticatedError, match="raised IndexError"):
         Admin(**settings(secured, token_callback=callback, default_api_timeout_ms=500))
 

@@ -13,6 +13,7 @@ from millstream import Admin, MillstreamError, Producer, UnauthenticatedError
 from millstream_server.cli.invocation.failures import sentence_of
 from millstream_server.cli.invocation.properties import read_properties_file
 from millstream_server.cli.main import main
+from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.interfaces import ports_in_a_row
 
 SECRETS = ("admin.token", "ca.key", "cluster.secret")
@@ -50,7 +51,8 @@ def exported(text):
     return read_properties_file(path)
 
 
-def test_an_existing_folder_is_secured_and_stays_secured(tmp_path):
+def test_an_existing_folder_is_secured_and_stays_secured(tmp_path, monkeypatch):
+    await_first_attempt(monkeypatch)
     folder = tmp_path / "my data"
     with up(folder, "--format", "jsonl", last_line="bootstrapServers") as text:
         with Admin(bootstrap_servers=json.loads(text)["bootstrapServers"]) as admin:

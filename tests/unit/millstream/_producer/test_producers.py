@@ -26,6 +26,7 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from tests.fakes.broker import FakeCluster, Fault
+from tests.fakes.first_attempt import await_first_attempt
 
 
 @pytest.fixture
@@ -262,7 +263,8 @@ async def test_async_life(cluster: FakeCluster) -> None:
         await producer.flush()
 
 
-async def test_async_no_broker_is_a_clear_error() -> None:
+async def test_async_no_broker_is_a_clear_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    await_first_attempt(monkeypatch)
     producer = AsyncProducer(bootstrap_servers="127.0.0.1:1", default_api_timeout_ms=300)
     with pytest.raises(UnavailableError):
         await producer.start()

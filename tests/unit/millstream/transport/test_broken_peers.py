@@ -32,7 +32,7 @@ from millstream.transport.frames import (
 )
 from millstream.transport.messages import prefix
 from tests.fakes.raw_http2 import REQUEST, RawClient
-from tests.fakes.waiting import until
+from tests.fakes.waiting import LIMIT_S, until
 
 MESSAGE_BYTES_MAX = 100_000
 
@@ -181,7 +181,7 @@ async def test_a_client_that_reads_no_answers_is_closed(
     monkeypatch.setattr("millstream.transport.floods._FREE", 1e9)
     async with RawClient(port) as client:
         client.greet()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(LIMIT_S):
             with contextlib.suppress(ConnectionError):
                 while True:
                     client.writer.write(frame(PING, 0, 0, bytes(8)) * 10_000)

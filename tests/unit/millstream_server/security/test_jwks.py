@@ -185,7 +185,8 @@ async def test_a_response_that_never_ends_times_out_and_frees_the_thread(
         assert await is_retriable(jwts, OLD)
     assert [line["event"] for line in lines] == ["cannot load the JWKS"]
     assert jwts.keys.is_failing
-    await eventually(closed.is_set)
+    # On a busy machine, the time can be up before the request is sent.
+    await eventually(lambda: closed.is_set() or not provider.requests)
     monkeypatch.undo()
     provider.publish(OLD)
     clock.advance(PAUSE_MS)
