@@ -9,6 +9,8 @@ from typing import Any
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from msgspec.structs import replace
 
+from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
+from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
 from millstream_server.broker.servicer import (
     BROKER_SERVICE,
@@ -25,6 +27,7 @@ PUBLIC_SERVICES = (
     BROKER_SERVICE,
     GROUP_SERVICE,
     METADATA_SERVICE,
+    MONITORING_SERVICE,
     SEARCH_SERVICE,
     SECURITY_SERVICE,
 )
@@ -33,6 +36,7 @@ INTERNAL_SERVICES = (
     PARTITION_SEARCH_SERVICE,
     RAFT_SERVICE,
     REPLICATION_SERVICE,
+    USAGE_SERVICE,
 )
 
 

@@ -5,6 +5,7 @@ A DENY rule wins over every ALLOW rule, and an operation that no rule allows is 
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 
 from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security.acls import CLUSTER_NAME
@@ -39,16 +40,15 @@ class AclIndex:
         self._rules: dict[tuple[str, int, int, str], list[Acl]] = defaultdict(list)
         # By principal and resource type.
         self._prefix_lengths: dict[tuple[str, int], set[int]] = defaultdict(set)
-        # The rules that allow writing to topics, by principal.
-        self._writes: dict[str, list[Acl]] = defaultdict(list)
+        # The ALLOW rules, by principal, resource type and operation.
+        self._allowing: dict[tuple[str, int, int], list[Acl]] = defaultdict(list)
         for acl in sorted(acls):
             principal, _, resource_type, name, pattern_type, operation, _ = acl
             self._rules[principal, resource_type, pattern_type, name].append(acl)
             if pattern_type == _PREFIXED:
                 self._prefix_lengths[principal, resource_type].add(len(name))
-            writes = operation in (pb.ACL_OPERATION_WRITE, pb.ACL_OPERATION_ALL)
-            if resource_type == _TOPIC and writes and allows(acl):
-                self._writes[principal].append(acl)
+            if allows(acl):
+                self._allowing[principal, resource_type, operation].append(acl)
 
     def deciding_rule(
         self, principal: str, host: str, operation: int, resource_type: int, name: str
@@ -75,7 +75,26 @@ class AclIndex:
         if (operation, resource_type) == (pb.ACL_OPERATION_CREATE, _TOPIC):
             return self.deciding_rule(principal, host, operation, _CLUSTER, CLUSTER_NAME)
         if (operation, resource_type) == (pb.ACL_OPERATION_IDEMPOTENT_WRITE, _CLUSTER):
-            return self._any_write(principal, host)
+            return self.rule_allowing_any(principal, host, pb.ACL_OPERATION_WRITE, _TOPIC)
+        return None
+
+    def rule_allowing_any(
+        self, principal: str, host: str, operation: int, resource_type: int
+    ) -> Acl | None:
+        """Return a rule that allows an operation on at least one possible topic or group."""
+        granting = (operation, pb.ACL_OPERATION_ALL, *_IMPLIED_BY.get(operation, ()))
+        # No topic name contains the wildcard, so only a DENY rule for the whole prefix matches.
+        names = (
+            acl.resource_name + (WILDCARD if acl.pattern_type == _PREFIXED else "")
+            for owner in (principal, _EVERYONE)
+            for granted in granting
+            for acl in self._allowing.get((owner, resource_type, granted), ())
+        )
+        # The last name finds CREATE on the cluster, which has no rule for topics.
+        for name in chain(names, [WILDCARD]):
+            rule = self.deciding_rule(principal, host, operation, resource_type, name)
+            if allows(rule):
+                return rule
         return None
 
     def _candidates(self, principal: str, resource_type: int, name: str) -> Iterator[Acl]:
@@ -85,13 +104,3 @@ class AclIndex:
             for length in self._prefix_lengths.get((owner, resource_type), ()):
                 yield from rules.get((owner, resource_type, _PREFIXED, name[:length]), ())
             yield from rules.get((owner, resource_type, _LITERAL, WILDCARD), ())
-
-    def _any_write(self, principal: str, host: str) -> Acl | None:
-        for acl in self._writes.get(principal, []) + self._writes.get(_EVERYONE, []):
-            if acl.host not in (host, WILDCARD):
-                continue
-            # No topic name contains the wildcard, so only a DENY rule for the whole prefix matches.
-            name = acl.resource_name + (WILDCARD if acl.pattern_type == _PREFIXED else "")
-            if allows(self.deciding_rule(principal, host, pb.ACL_OPERATION_WRITE, _TOPIC, name)):
-                return acl
-        return None

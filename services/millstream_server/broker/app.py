@@ -23,6 +23,8 @@ from millstream_server.broker.maintenance.compacting import Compacting
 from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
 from millstream_server.broker.maintenance.upkeep import Upkeep
+from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
+from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.config import BrokerConfig
@@ -223,6 +225,7 @@ class BrokerApp:
             self.offsets,
             self.path,
         )
+        self._usage = OwnUsage(self.replicas)
         self._metrics.attach(self.replicas, self.path)
 
     def _leader_stub(self, node_id: int) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
@@ -232,6 +235,8 @@ class BrokerApp:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
+        table.add(MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers))
+        table.add(USAGE_SERVICE, self._usage)
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""
@@ -251,6 +256,7 @@ class BrokerApp:
             asyncio.create_task(self._compacting.run(), name="broker-compacts"),
             asyncio.create_task(self._reports.run(), name="broker-reports"),
             asyncio.create_task(self._keeper.run(), name="broker-keeps-in-sync-sets"),
+            asyncio.create_task(self._usage.sample_traffic(), name="broker-samples-traffic"),
         ]
 
     async def wait_in_sync(self, timeout_ms: int) -> None:

@@ -27,6 +27,8 @@ from millstream_server.cluster.coordinators import (
     ensure_shards,
     retry_while,
 )
+from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD
+from millstream_server.cluster.lag_collection import collect_lag
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.access import (
@@ -38,6 +40,7 @@ from millstream_server.runtime.rpc.access import (
     Resources,
     ResourceType,
     always,
+    groups,
     one_group,
     topics,
 )
@@ -197,6 +200,28 @@ class GroupFront:
         more = any(answer.next_page_token for answer in answers)
         return group_page([found[group_id] for group_id in sorted(found)], request, more=more)
 
+    async def describe_lag(self, request: pb.DescribeLagRequest, caller: Caller) -> Message:
+        """Describe the groups of all coordinators, or only this node's groups for another node
+        that collects them. SDKs also get all groups, so they need not handle failed nodes."""
+
+        async def describe_own(request: pb.DescribeLagRequest) -> Any:
+            return await self._own_coordinator().answer("DescribeLag", request, caller.access)
+
+        async def ask(node: NodeState, request: pb.DescribeLagRequest) -> Any:
+            if node.node_id == self._node_id:
+                return await describe_own(request)
+            channel = self._channels.to(node.node_id, node.address)
+            call: Any = channel.unary_unary(GROUP_SERVICE.path("DescribeLag"))
+            data = request.SerializeToString()
+            answer = await forward(call, data, caller, TIMEOUT_S, if_unimplemented=TOO_OLD)
+            return pb.DescribeLagResponse.FromString(answer)
+
+        if caller.forwarded:
+            own: Message = await describe_own(request)
+            return own
+        image = await self._plane.wait_for_version(1, timeout_ms=round(1000 * TIMEOUT_S))
+        return await collect_lag(image, request, ask)
+
     # Members
 
     async def session(self, stream: Stream, caller: Caller) -> None:
@@ -346,6 +371,11 @@ def _reset_resources(request: pb.ResetOffsetsRequest) -> list[Resource]:
     return [*one_group(request), *(named or [ANY_TOPIC])]
 
 
+def _lag_resources(request: pb.DescribeLagRequest) -> list[Resource]:
+    named_topic = topics([request.topic]) if request.topic else [ANY_TOPIC]
+    return [*(groups(request.group_ids) or [ANY_GROUP]), *named_topic]
+
+
 def _reset_offsets(request: pb.ResetOffsetsRequest, names: Names) -> dict[str, Any]:
     def resets() -> Iterator[str]:
         if request.HasField("to"):
@@ -378,7 +408,10 @@ GROUP_SERVICE = Service(
         lambda request: one_group(request) + _topics_of(request.offsets),
     ),
     _unary(
-        "ResetOffsets", Operation.READ, _reset_resources, Audit(ResourceType.GROUP, _reset_offsets)
+        "ResetOffsets",
+        Operation.READ,
+        _reset_resources,
+        Audit(ResourceType.GROUP, _reset_offsets, logs_dry_runs=False),
     ),
     _unary(
         "DeleteOffsets",
@@ -388,5 +421,6 @@ GROUP_SERVICE = Service(
     ),
     _unary("ListGroups", Operation.DESCRIBE, always(ANY_GROUP)),
     _unary("DescribeGroup", Operation.DESCRIBE, one_group),
+    Row("DescribeLag", GroupFront.describe_lag, Operation.DESCRIBE, _lag_resources),
     _unary("DeleteGroup", Operation.DELETE, one_group, Audit(ResourceType.GROUP)),
 )

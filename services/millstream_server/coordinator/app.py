@@ -13,6 +13,7 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.metrics import CoordinatorMetrics
 from millstream_server.coordinator.serving.calls import CoordinatorCalls
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.group_lag import GroupLags
 from millstream_server.coordinator.serving.group_shards import GROUPS, GroupShards
 from millstream_server.coordinator.serving.truncated_logs import TruncatedLogs
 from millstream_server.coordinator.shards.log_client import BrokerChannels, BrokerShardLogs
@@ -60,8 +61,13 @@ class CoordinatorApp:
         )
         self._truncated_logs = TruncatedLogs(self.shards, self._end_offsets)
         self.admission = Admission(config)
+        self._lags = GroupLags(
+            identity.node_id, self.shards, self._end_offsets, config.lag_interval_ms
+        )
         # Called by ``GroupFront``.
-        self.calls = CoordinatorCalls(self.shards, self.admission, self._end_offsets, config)
+        self.calls = CoordinatorCalls(
+            self.shards, self.admission, self._end_offsets, self._lags, config
+        )
         self._unsubscribe: list[Unsubscribe] = []
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -73,7 +79,7 @@ class CoordinatorApp:
         loop = asyncio.get_running_loop()
         self._tasks = [loop.create_task(self._truncated_logs.run())]
         if self._config.lag_interval_ms:
-            self._tasks.append(loop.create_task(self._poll_end_offsets()))
+            self._tasks.append(loop.create_task(self._sample_lag()))
 
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""
@@ -110,24 +116,9 @@ class CoordinatorApp:
     def _new_member_id(self) -> str:
         return self._random.randbytes(16).hex()
 
-    async def _poll_end_offsets(self) -> None:
-        """Periodically fetch the end offsets of the partitions in which groups have committed
-        offsets."""
+    async def _sample_lag(self) -> None:
+        """Periodically measure the lag of all groups."""
         while True:
             await asyncio.sleep(self._config.lag_interval_ms / 1000)
-            groups = [
-                group
-                for shard in self.shards.serving()
-                for group in shard.core.state.groups.values()
-            ]
-            known = self.shards.topics.by_id
-            partitions = {
-                partition
-                for group in groups
-                for partition in group.committed_offsets
-                if partition[0] in known
-            }
-            self._end_offsets.forget_others(partitions)
-            self._metrics.forget_others(group.group_id for group in groups)
-            if partitions:
-                await self._end_offsets.refresh(sorted(partitions))
+            self._metrics.forget_others(group.group_id for group in self._lags.groups())
+            await self._lags.sample()

@@ -143,10 +143,9 @@ class _GroupCollector(Collector):
                     continue
                 values = [group.group_id, topic.name, str(partition[1])]
                 offsets.add_metric(values, committed.offset)
-                end_offset = self._end_offsets.end_offset(partition)
-                if end_offset is not None:
-                    done = sum(end - begin for begin, end in committed.ranges)
-                    records.add_metric(values, max(0, end_offset - committed.offset - done))
+                lag_records = self._end_offsets.lag_records(partition, committed)
+                if lag_records is not None:
+                    records.add_metric(values, lag_records)
                     lag_ms = self._end_offsets.lag_ms(partition, committed.offset)
                     seconds.add_metric(values, lag_ms / 1000)
         return offsets, records, seconds

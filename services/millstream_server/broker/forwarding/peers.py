@@ -9,6 +9,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_protocol.v1 import usage_service_pb2_grpc as usage_pb_grpc
 from millstream_server.runtime.network.channels import NodeChannels
 
 T = TypeVar("T")
@@ -39,6 +40,10 @@ class Peers:
         """Stub of a leader to search on. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return search_pb_grpc.PartitionSearchServiceStub(channel)
+
+    def usage_stub(self, image: Image, node_id: int) -> "usage_pb_grpc.UsageServiceAsyncStub":
+        """Stub of a broker that reports its usage. Raises as ``stub`` does."""
+        return usage_pb_grpc.UsageServiceStub(self._channels.to(node_id, _address(image, node_id)))
 
     async def close(self) -> None:
         """Close the connections; calls in flight fail."""

@@ -7,11 +7,12 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.health_assessment import Assessment, Severity
+from millstream_server.cli.admin.health_assessment import Assessment
 from millstream_server.cli.commands.health import assess_cluster
 from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cluster.health_rules import Severity
 
 _NODE_COLUMNS = (
     Column("node", "nodeId", right=True),

@@ -1,15 +1,10 @@
 """``millstream health``: one line and an exit code, in the format of Nagios plug-ins."""
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.health_assessment import (
-    Assessment,
-    Finding,
-    Severity,
-    assess,
-    unreachable,
-)
+from millstream_server.cli.admin.health_assessment import Assessment, assess, unreachable
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cluster.health_rules import Finding, Severity
 
 
 def health(invocation: Invocation) -> None:

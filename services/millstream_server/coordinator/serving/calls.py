@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from google.protobuf.message import Message
@@ -10,15 +11,20 @@ from google.protobuf.message import Message
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.group_front import group_page
+from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.offset_requests import Outcomes
+from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving import hiding, messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.group_lag import GroupLags
 from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
+from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.rpc.access import CLUSTER, GROUP, TOPIC, Access, Operation
 from millstream_server.runtime.rpc.access import topics as topic_resources
 from millstream_server.runtime.rpc.callers import Caller
@@ -33,6 +39,7 @@ class CoordinatorCalls:
         shards: GroupShards,
         admission: Admission,
         end_offsets: EndOffsets,
+        lags: GroupLags,
         config: CoordinatorConfig,
     ) -> None:
         self._shards = shards
@@ -46,6 +53,7 @@ class CoordinatorCalls:
             "DeleteOffsets": self._delete_offsets,
             "ListGroups": self._list_groups,
             "DescribeGroup": self._describe_group,
+            "DescribeLag": lags.describe,
             "DeleteGroup": self._delete_group,
         }
         self._streams = 0
@@ -105,12 +113,13 @@ class CoordinatorCalls:
     async def _reset_offsets(
         self, request: pb.ResetOffsetsRequest, access: Access
     ) -> pb.ResetOffsetsResponse:
+        reset = partial(
+            self._change_offsets, request.group_id, reset=True, preview=request.validate_only
+        )
         if not request.HasField("to"):
             if request.topics:
                 raise ServiceError(Reason.INVALID_REQUEST, "topics: `to` must be set as well")
-            return pb.ResetOffsetsResponse(
-                results=await self._change_offsets(request.group_id, request.offsets, reset=True)
-            )
+            return pb.ResetOffsetsResponse(results=await reset(request.offsets))
         if request.offsets:
             raise ServiceError(Reason.INVALID_REQUEST, "offsets: cannot be combined with `to`")
         self._admission.check_group_id(request.group_id)
@@ -127,7 +136,7 @@ class CoordinatorCalls:
             )
             for topic_id, number in partitions
         ]
-        results = await self._change_offsets(request.group_id, entries, reset=True)
+        results = await reset(entries)
         for entry, result in zip(entries, results, strict=True):
             if not result.error:
                 result.offset = entry.offset
@@ -165,7 +174,12 @@ class CoordinatorCalls:
         return found
 
     async def _change_offsets(
-        self, group_id: str, entries: Sequence[pb.OffsetCommit], *, reset: bool
+        self,
+        group_id: str,
+        entries: Sequence[pb.OffsetCommit],
+        *,
+        reset: bool,
+        preview: bool = False,
     ) -> list[pb.OffsetCommitResult]:
         self._admission.check_group_id(group_id)
         self._admission.check_offset_count(len(entries))
@@ -177,13 +191,14 @@ class CoordinatorCalls:
             bounds = await self._end_offsets.bounds_for(valid)
         else:
             bounds = await prepare_commits(shard, self._end_offsets, group_id, valid)
-        outcomes = await shard.call(
-            lambda core, now: (
-                core.offsets.reset(group_id, valid, bounds, now)
-                if reset
-                else core.offsets.commit(group_id, valid, bounds, now)
-            )
-        )
+
+        def change(core: GroupShard, now: Moment) -> Result[Outcomes]:
+            if preview:
+                return core.offsets.preview_reset(group_id, valid, bounds, now)
+            apply = core.offsets.reset if reset else core.offsets.commit
+            return apply(group_id, valid, bounds, now)
+
+        outcomes = await shard.call(change)
         return messages.commit_results(entries, commits, outcomes)
 
     async def _delete_offsets(

@@ -17,7 +17,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.records import Partition
+from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
 from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
 from millstream_server.coordinator.shards.log_client import BrokerChannels
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
@@ -167,6 +167,15 @@ class EndOffsets:
     def bounds(self, partition: Partition) -> LogBounds:
         """Return the bounds that a leader last reported. Raises KeyError if there are none."""
         return self._known[partition].bounds
+
+    def lag_records(self, partition: Partition, committed: CommittedOffset) -> int | None:
+        """The number of records that a group has not processed. None if the end offset is not
+        known, or if a Kafka client has committed a negative offset."""
+        known = self._known.get(partition)
+        if known is None or committed.offset < 0:
+            return None
+        done = sum(end - begin for begin, end in committed.ranges) if committed.ranges else 0
+        return max(0, known.bounds.end_offset - committed.offset - done)
 
     def lag_ms(self, partition: Partition, offset: int) -> int:
         """How long ago the log was first seen to have records at this offset; 0 if it has none."""

@@ -124,6 +124,13 @@ class GroupShards(Shards[GroupRuntime]):
         number = self._cluster.image.shard_of_group(group_id)
         return number is not None and self.is_serving(number)
 
+    def lacks_any_of(self, group_ids: Collection[str]) -> bool:
+        """Return True if this node does not serve the shard of one of these groups. Without
+        ``group_ids``, return True if any of its shards is loading."""
+        if not group_ids:
+            return self.count()[1] > 0
+        return bool(self._cluster.image.shards) and not all(map(self.serves, group_ids))
+
     def check_used(self, group_id: str) -> None:
         """Raise ServiceError UNKNOWN_GROUP if no group has ever been used in this cluster. Unlike a
         join, a request for information about a group does not create ``__consumer_offsets``."""

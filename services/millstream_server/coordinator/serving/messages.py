@@ -192,6 +192,11 @@ def committed_offset(
     )
 
 
+def group_state(state: GroupState) -> pb.GroupState.ValueType:
+    """Convert the state of a group."""
+    return _STATES[state]
+
+
 def group_states(numbers: Iterable[pb.GroupState.ValueType]) -> list[GroupState]:
     """The states to list. Raises ServiceError INVALID_REQUEST for an unknown state."""
     try:

@@ -45,6 +45,12 @@ class Audit(Struct, frozen=True):
     subject: ResourceType | None = None
     #: Returns the other fields.
     details: Callable[[Any, Names], dict[str, Any]] = lambda request, names: {}
+    #: False if a request with ``validate_only`` has no line.
+    logs_dry_runs: bool = True
+
+    def applies_to(self, request: Any) -> bool:
+        """Return True if a request gets a line."""
+        return self.logs_dry_runs or not request.validate_only
 
     def fields(self, request: Any, resources: Resources, names: Names) -> dict[str, Any]:
         """Return the fields for a request."""

@@ -266,7 +266,8 @@ class _Wrapper:
         return None
 
     async def _unary(self, request: Any, caller: Caller) -> Any:
-        if self._row.audit is None or caller.forwarded:
+        audit = self._row.audit
+        if audit is None or caller.forwarded or not audit.applies_to(request):
             return await self._respond(request, caller)
         with self._row.audit_line(request, caller, self._table.topic_names) as line:
             response = await self._respond(request, caller._replace(add_to_audit=line.add))

@@ -24,8 +24,14 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.tokens import new_token, token_id_of
+from millstream_server.security.authorization.permissions import (
+    all_permissions,
+    allowed_permissions,
+)
 from millstream_server.security.serving import changes
 from millstream_server.security.serving.guard import Guard
+
+_NAMED_RESOURCES_MAX = 1_000
 
 
 class SecurityServicer:
@@ -57,6 +63,21 @@ class SecurityServicer:
             authentication_mode=config.authentication_mode,
             authorization_mode=config.authorization_mode,
         )
+
+    async def describe_permissions(
+        self, request: pb.DescribePermissionsRequest, caller: Caller
+    ) -> pb.DescribePermissionsResponse:
+        """Return the caller's operations. It asks the ACLs directly, so no denial is logged."""
+        for field, names in (("topics", request.topics), ("groups", request.groups)):
+            if len(names) > _NAMED_RESOURCES_MAX:
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, f"{field}: at most {_NAMED_RESOURCES_MAX} are accepted"
+                )
+        if not caller.access.enforced:
+            return all_permissions(request)
+        await self._newest_state()
+        index, principal = self._guard.authorizer.index, principal_text(caller.principal)
+        return await asyncio.to_thread(allowed_permissions, request, index, principal, caller.host)
 
     async def alter_user(
         self, request: pb.AlterUserRequest, caller: Caller
@@ -263,6 +284,7 @@ def _on_cluster(method: str, handler: Any, operation: Operation, details: Any = 
 SECURITY_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["SecurityService"],
     Row("DescribeCaller", SecurityServicer.describe_caller, Operation.NONE, always()),
+    Row("DescribePermissions", SecurityServicer.describe_permissions, Operation.NONE, always()),
     _on_cluster("AlterUser", SecurityServicer.alter_user, Operation.ALTER, _altered_user),
     _on_cluster(
         "DeleteUser",

@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from millstream_server.cli.admin.health_assessment import Severity, assess, unreachable
+from millstream_server.cli.admin.health_assessment import assess, unreachable
+from millstream_server.cluster.health_rules import Severity
 
 
 def node(node_id: int, role: str, *, fenced: bool = False) -> dict[str, Any]:

@@ -113,6 +113,13 @@ class OffsetRequests:
         group = self._without_members(group_id)
         return self._change(group_id, group, after_reset, commits, bounds, now)
 
+    def preview_reset(
+        self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
+    ) -> Result[Outcomes]:
+        """Return the outcomes that ``reset`` would have once the group has no members."""
+        group = self._state.group(group_id)
+        return self._change(group_id, group, after_reset, commits, bounds, now, stores=False)
+
     def overwrite(
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
     ) -> Result[Outcomes]:
@@ -173,7 +180,7 @@ class OffsetRequests:
         group = self._state.group(group_id)
         if group is None:
             return Result(None)
-        subscribed = self._subscribed(group)
+        subscribed = self.subscribed(group)
         if any(topic_id in subscribed for topic_id, _ in partitions):
             raise ServiceError(
                 Reason.GROUP_NOT_EMPTY, "a member of the group subscribes to the topic"
@@ -183,7 +190,7 @@ class OffsetRequests:
     def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
         """Delete committed offsets, except in topics that members subscribe to. The reply contains
         the ids of the subscribed topics."""
-        subscribed = self._subscribed(group)
+        subscribed = self.subscribed(group)
         result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
         return Result(subscribed, result.records, divisible=True)
 
@@ -216,7 +223,7 @@ class OffsetRequests:
         retention_ms = self._config.offsets_retention_minutes * 60_000
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
-            subscribed = self._subscribed(group)
+            subscribed = self.subscribed(group)
             empty_since_ms = group.metadata.empty_since_ms if group.metadata is not None else 0
             expired = [
                 partition
@@ -261,6 +268,8 @@ class OffsetRequests:
         commits: Sequence[OffsetCommit],
         bounds: Bounds,
         now: Moment,
+        *,
+        stores: bool = True,
     ) -> Result[Outcomes]:
         changes = Changes(self._state)
         outcomes: list[ServiceError | None] = []
@@ -282,7 +291,8 @@ class OffsetRequests:
                 continue
             if known and committed and committed.generation == known.generation and not beyond_end:
                 self._warn_if_truncated(group_id, partition, known, committed)
-            changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
+            if stores:
+                changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
             outcomes.append(None)
         return changes.result(outcomes)
 
@@ -327,7 +337,8 @@ class OffsetRequests:
                 changes.emit(CommittedOffsetRecord(group.group_id, *partition, None))
         return changes.result(None, divisible=True)
 
-    def _subscribed(self, group: Group) -> set[bytes]:
+    def subscribed(self, group: Group) -> set[bytes]:
+        """Return the ids of the topics that the members of a group subscribe to."""
         subscribed: set[bytes] = set()
         for member in group.members.values():
             subscribed |= self._rebalancer.topics.subscribed(member)

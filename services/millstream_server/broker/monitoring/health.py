@@ -1,0 +1,71 @@
+"""Applies the health rules to the image and to what the other nodes report, without I/O."""
+
+from collections.abc import Collection, Mapping
+
+from millstream.v1 import monitoring_service_pb2 as pb
+from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
+from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
+from millstream_metadata.image import Image
+from millstream_server.cluster.health_rules import (
+    ClusterFacts,
+    NodeFacts,
+    PartitionFacts,
+    Severity,
+    find_problems,
+    worst,
+)
+from millstream_server.runtime.rpc.access import TOPIC, Access
+
+_STATUSES = {
+    Severity.OK: pb.HEALTH_STATUS_OK,
+    Severity.WARNING: pb.HEALTH_STATUS_WARNING,
+    Severity.CRITICAL: pb.HEALTH_STATUS_CRITICAL,
+}
+
+
+def cluster_facts(
+    image: Image,
+    quorum: DescribeQuorumResponse,
+    disks: Mapping[int, DescribeLogDirsResponse],
+    silent_broker_ids: Collection[int],
+) -> ClusterFacts:
+    """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
+    return ClusterFacts(
+        nodes=[NodeFacts(one.node_id, one.roles, one.fenced) for one in image.nodes.values()],
+        partitions=[
+            PartitionFacts(
+                name,
+                one.number,
+                one.leader_id is not None,
+                len(one.replicas),
+                len(one.isr),
+                len(one.isr) < one.min_isr,
+            )
+            for name, topic_id in sorted(image.topic_ids.items())
+            for one in image.topics[topic_id].partitions
+        ],
+        has_controller=bool(image.controller_id),
+        quorum_has_leader=quorum.HasField("leader_id"),
+        disconnected_voter_ids=[one.node_id for one in quorum.nodes if not one.connected],
+        disk_problems={
+            node_id: reason
+            for node_id, response in disks.items()
+            for one in response.log_dirs
+            if (reason := one.refusal or one.offline_reason)
+        },
+        silent_broker_ids=silent_broker_ids,
+    )
+
+
+def health_response(facts: ClusterFacts, access: Access) -> pb.DescribeHealthResponse:
+    """Return the findings, which name only the topics that the caller may describe."""
+    findings = find_problems(facts, lambda topic: access.permits(TOPIC, topic))
+    return pb.DescribeHealthResponse(
+        status=_STATUSES[worst(findings)],
+        findings=[
+            pb.HealthFinding(status=_STATUSES[one.severity], text=one.text, node_ids=one.node_ids)
+            for one in findings
+        ],
+        topic_count=len({one.topic for one in facts.partitions}),
+        partition_count=len(facts.partitions),
+    )

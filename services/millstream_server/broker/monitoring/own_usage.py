@@ -1,0 +1,113 @@
+"""`UsageService`: reports this broker's own figures to the broker that collects them."""
+
+import asyncio
+from collections.abc import Iterable
+
+from millstream.v1 import monitoring_service_pb2 as public
+from millstream_protocol.v1 import usage_service_pb2 as pb
+from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+
+# How long a call waits for the replicas of a new topic, and how often it looks for them.
+_OPENING_MS = 400
+_POLL_S = 0.02
+#: The number of partitions after which a long loop lets other tasks run.
+PARTITIONS_PER_STEP = 250
+
+
+class OwnUsage:
+    """Samples the traffic of this broker, and describes its disk and its replicas."""
+
+    def __init__(self, replicas: Replicas) -> None:
+        self._replicas = replicas
+        self._context = context = replicas.context
+        self._traffic = TrafficHistory(context.counters.topics, context.clock.monotonic_ms())
+
+    async def sample_traffic(self) -> None:
+        """Sample the traffic counters until the task is cancelled."""
+        clock = self._context.clock
+        while True:
+            await asyncio.sleep(until_next_sample_ms(clock.wall_ms()) / 1000)
+            self._traffic.sample(clock.monotonic_ms(), clock.wall_ms())
+
+    async def get_broker_usage(
+        self, request: pb.GetBrokerUsageRequest, caller: Caller
+    ) -> pb.GetBrokerUsageResponse:
+        """Return the disk and the traffic of this broker."""
+        context = self._context
+        try:
+            total, free = await run_job(context.reads, context.directory.disk_usage)
+        except OSError as error:
+            failure = f"broker {context.node_id} cannot read its disk: {error}"
+            usage = public.BrokerUsage(node_id=context.node_id, failure=failure)
+        else:
+            usage = public.BrokerUsage(
+                node_id=context.node_id,
+                disk_total_bytes=total,
+                disk_free_bytes=free,
+                log_bytes=sum(log.size_bytes for log in context.directory.all_logs()),
+                traffic=self._traffic.recent(context.clock.monotonic_ms()).total(),
+                history=self._traffic.samples,
+            )
+        return pb.GetBrokerUsageResponse(usage=usage)
+
+    async def get_replica_usage(
+        self, request: pb.GetReplicaUsageRequest, caller: Caller
+    ) -> pb.GetReplicaUsageResponse:
+        """Return the replicas of the requested topics."""
+        wanted, clock = set(request.topic_ids), self._context.clock
+        deadline_ms = clock.monotonic_ms() + _OPENING_MS
+        while not self._has_opened(wanted, request.min_version):
+            if clock.monotonic_ms() >= deadline_ms:
+                break
+            await asyncio.sleep(_POLL_S)
+        traffic = self._traffic.recent(clock.monotonic_ms())
+        response = pb.GetReplicaUsageResponse()
+        topics: dict[bytes, pb.HostedTopic] = {}
+        found = [one for one in self._replicas.by_key.items() if not wanted or one[0][0] in wanted]
+        for count, ((topic_id, _), replica) in enumerate(found, start=1):
+            if topic_id not in topics:
+                rates = traffic.of_topic(replica.counters)
+                topics[topic_id] = response.topics.add(topic_id=topic_id, traffic=rates)
+            self._describe(replica, topics[topic_id])
+            if not count % PARTITIONS_PER_STEP:
+                await asyncio.sleep(0)
+        return response
+
+    def _has_opened(self, topic_ids: Iterable[bytes], version: int) -> bool:
+        """Return True if this broker has opened its in-sync replicas of these topics."""
+        image, by_key = self._context.cluster.image, self._replicas.by_key
+        return image.version >= version and all(
+            (replica := by_key.get((topic_id, partition.number))) is not None
+            and (replica.state.leading or partition.leader_id != self._context.node_id)
+            for topic_id in topic_ids
+            if topic_id in image.topics
+            for partition in image.topics[topic_id].partitions
+            if self._context.node_id in partition.isr
+        )
+
+    def _describe(self, replica: Replica, topic: pb.HostedTopic) -> None:
+        state = replica.state
+        described = topic.replicas.add(
+            partition=state.number,
+            size_bytes=replica.log.size_bytes,
+            log_start_offset=replica.log.start_offset,
+            high_watermark=state.high_watermark,
+        )
+        if state.leading:
+            now_ms = self._context.clock.monotonic_ms()
+            described.replica_ids.extend(state.replicas)
+            described.lag_records.extend([state.lag_records(one) for one in state.replicas])
+            described.lag_ms.extend([state.lag_ms(one, now_ms) for one in state.replicas])
+
+
+USAGE_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["UsageService"],
+    Row("GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
+)

@@ -1,0 +1,178 @@
+"""The handlers and rows of `MonitoringService`, which collect their data from all brokers.
+
+A broker asks the others in its own name, so that callers with different permissions can share a
+collection. Each handler then selects what its caller may see.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+
+from millstream.v1 import monitoring_service_pb2 as pb
+from millstream.v1.broker_service_pb2 import DescribeLogDirsRequest, DescribeLogDirsResponse
+from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
+from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import usage_service_pb2 as usage_pb
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.monitoring.health import cluster_facts, health_response
+from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
+from millstream_server.broker.monitoring.topic_usage import ReplicaReports
+from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
+from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.health_rules import ClusterFacts
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.topic_lookup import topic_by_name
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    TOPIC,
+    Operation,
+    always,
+    topics,
+)
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.rpc.rows import Row, Service
+
+_NAMED_TOPICS_MAX = 10_000
+# Brokers of every version serve this request. No topic has this name, so no partition is listed.
+_DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
+
+
+class MonitoringServicer:
+    """Describes the whole cluster. Runs on the event loop."""
+
+    def __init__(self, plane: MetadataPlane, peers: Peers) -> None:
+        self._plane = plane
+        self._peers = peers
+        self._images = FreshImages(plane)
+        self._facts = SharedResult(self._collect_facts)
+        self._broker_usage = SharedResult(self._collect_broker_usage)
+        self._all_replicas = SharedResult(partial(self._collect_replicas, ()))
+
+    async def describe_health(
+        self, request: pb.DescribeHealthRequest, caller: Caller
+    ) -> pb.DescribeHealthResponse:
+        """Return the problems of the cluster."""
+        self._check_image()
+        return health_response(await self._facts.get(), caller.access)
+
+    async def describe_broker_usage(
+        self, request: pb.DescribeBrokerUsageRequest, caller: Caller
+    ) -> pb.DescribeBrokerUsageResponse:
+        """Return the disk and the traffic of every broker."""
+        self._check_image()
+        return await self._broker_usage.get()
+
+    async def describe_topic_usage(
+        self, request: pb.DescribeTopicUsageRequest, caller: Caller
+    ) -> pb.DescribeTopicUsageResponse:
+        """Return the size and the traffic of topics. The figures of named topics are never cached,
+        so they show the changes that the caller has just made."""
+        if len(request.topics) > _NAMED_TOPICS_MAX:
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"topics: at most {_NAMED_TOPICS_MAX} are accepted"
+            )
+        self._check_image()
+        if request.topics:
+            image = await self._images.image()
+            selected = [topic_by_name(image, name) for name in sorted(set(request.topics))]
+            reports = await self._collect_replicas(selected)
+        else:
+            reports = await self._all_replicas.get()
+            image = self._plane.image
+            selected = [
+                image.topics[topic_id]
+                for name, topic_id in sorted(image.topic_ids.items())
+                if caller.access.permits(TOPIC, name)
+            ]
+        response = pb.DescribeTopicUsageResponse(missing_broker_ids=reports.missing_broker_ids)
+        in_step = 0
+        for topic in selected:
+            usage = reports.usage_of(topic, with_partitions=request.include_partitions)
+            response.topics.append(usage)
+            in_step += len(topic.partitions)
+            if in_step >= PARTITIONS_PER_STEP:
+                in_step = 0
+                await asyncio.sleep(0)
+        return response
+
+    def _check_image(self) -> None:
+        """Without an image, the response would describe an empty cluster."""
+        if not self._plane.image.version:
+            raise ServiceError(
+                Reason.UNAVAILABLE,
+                "this broker has not received the cluster's metadata from the quorum yet",
+                indeterminate=False,
+            )
+
+    async def _collect_facts(self) -> ClusterFacts:
+        image = self._plane.image
+
+        async def ask(node: NodeState) -> DescribeLogDirsResponse:
+            method = self._peers.stub(image, node.node_id).DescribeLogDirs
+            return await forward(method, _DISK_ONLY, None, TIMEOUT_S)
+
+        quorum, (disks, failures) = await asyncio.gather(
+            self._describe_quorum(), ask_each(_brokers(image), ask)
+        )
+        return cluster_facts(self._plane.image, quorum, disks, list(failures))
+
+    async def _describe_quorum(self) -> DescribeQuorumResponse:
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                return (await self._plane.describe_quorum()).quorum
+        except (ServiceError, TimeoutError):
+            return DescribeQuorumResponse()  # which the rules report as a quorum without a leader
+
+    async def _collect_broker_usage(self) -> pb.DescribeBrokerUsageResponse:
+        image, request = self._plane.image, usage_pb.GetBrokerUsageRequest()
+
+        async def ask(node: NodeState) -> pb.BrokerUsage:
+            method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
+            return (await forward(method, request, None, TIMEOUT_S, if_unimplemented=TOO_OLD)).usage
+
+        found, failures = await ask_each(_brokers(image), ask)
+        for node_id, failure in failures.items():
+            found[node_id] = pb.BrokerUsage(node_id=node_id, failure=f"broker {node_id} {failure}")
+        return pb.DescribeBrokerUsageResponse(brokers=[found[one] for one in sorted(found)])
+
+    async def _collect_replicas(self, named: Sequence[TopicState]) -> ReplicaReports:
+        """Ask the brokers that host these topics, or all brokers about all topics."""
+        image = self._plane.image
+        brokers, request = _brokers(image), usage_pb.GetReplicaUsageRequest()
+        if named:
+            hosts = {host for topic in named for one in topic.partitions for host in one.replicas}
+            brokers = [node for node in brokers if node.node_id in hosts]
+            request.topic_ids.extend(topic.topic_id for topic in named)
+            request.min_version = image.version
+
+        async def ask(node: NodeState) -> usage_pb.GetReplicaUsageResponse:
+            method = self._peers.usage_stub(image, node.node_id).GetReplicaUsage
+            return await forward(method, request, None, TIMEOUT_S)
+
+        responses, failures = await ask_each(brokers, ask)
+        return ReplicaReports(responses, sorted(failures))
+
+
+def _brokers(image: Image) -> list[NodeState]:
+    return [node for node in image.nodes.values() if "broker" in node.roles]
+
+
+MONITORING_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["MonitoringService"],
+    Row("DescribeHealth", MonitoringServicer.describe_health, Operation.DESCRIBE, always(CLUSTER)),
+    Row(
+        "DescribeTopicUsage",
+        MonitoringServicer.describe_topic_usage,
+        Operation.DESCRIBE,
+        lambda request: topics(request.topics) or [ANY_TOPIC],
+    ),
+    Row(
+        "DescribeBrokerUsage",
+        MonitoringServicer.describe_broker_usage,
+        Operation.DESCRIBE,
+        always(CLUSTER),
+    ),
+)

@@ -1,0 +1,167 @@
+"""The rules that assess the health of a cluster, for `DescribeHealth` and the command line.
+
+This module does no I/O. The command line imports it without the server's dependencies, so it uses
+only the standard library.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from enum import IntEnum
+from itertools import islice
+from typing import NamedTuple
+
+# The roles whose nodes register, and are fenced when they stop.
+_REGISTERED_ROLES = ("broker", "coordinator")
+_EXAMPLES_MAX = 3
+
+
+class Severity(IntEnum):
+    """The severities of Nagios, with its exit codes."""
+
+    OK = 0
+    WARNING = 1
+    CRITICAL = 2
+    UNKNOWN = 3
+
+
+class Finding(NamedTuple):
+    """A problem of the cluster."""
+
+    severity: Severity
+    text: str
+    node_ids: tuple[int, ...] = ()
+
+
+class NodeFacts(NamedTuple):
+    """The state of a node."""
+
+    node_id: int
+    roles: Collection[str]
+    fenced: bool
+
+
+class PartitionFacts(NamedTuple):
+    """The state of a partition."""
+
+    topic: str
+    number: int
+    has_leader: bool
+    replica_count: int
+    isr_count: int
+    under_min_isr: bool
+
+    @property
+    def under_replicated(self) -> bool:
+        """True if a replica is not in the ISR."""
+        return self.isr_count < self.replica_count
+
+
+class ClusterFacts(NamedTuple):
+    """Everything that the rules look at."""
+
+    nodes: Sequence[NodeFacts]
+    partitions: Sequence[PartitionFacts]
+    has_controller: bool
+    #: False also if the quorum did not respond.
+    quorum_has_leader: bool
+    disconnected_voter_ids: Collection[int]
+    #: Why a broker rejects writes, by node id.
+    disk_problems: Mapping[int, str]
+    #: The brokers that did not respond.
+    silent_broker_ids: Collection[int] = ()
+
+
+def find_problems(
+    facts: ClusterFacts, may_name: Callable[[str], bool] = lambda topic: True
+) -> list[Finding]:
+    """Return the problems of nodes, followed by those of partitions. The findings count all
+    partitions, but name only the topics for which ``may_name`` is true."""
+    down = {node.node_id for node in facts.nodes if node.fenced}
+    partitions = facts.partitions
+    return [
+        *_check_nodes(facts.nodes),
+        *_warn(set(facts.silent_broker_ids) - down, "broker", "not responding"),
+        *_check_quorum(facts, down),
+        *(
+            Finding(Severity.CRITICAL, f"broker {node_id} rejects writes: {reason}", (node_id,))
+            for node_id, reason in sorted(facts.disk_problems.items())
+        ),
+        *_check_partitions(
+            Severity.CRITICAL,
+            "without a leader",
+            [one for one in partitions if not one.has_leader],
+            may_name,
+        ),
+        *_check_partitions(
+            Severity.CRITICAL,
+            "below min.insync.replicas and rejecting writes with acks=all",
+            [one for one in partitions if one.under_min_isr and one.has_leader],
+            may_name,
+        ),
+        *_check_partitions(
+            Severity.WARNING,
+            "under-replicated",
+            [one for one in partitions if one.under_replicated],
+            may_name,
+        ),
+    ]
+
+
+def worst(findings: Iterable[Finding]) -> Severity:
+    """Return the highest severity of the findings."""
+    return max((finding.severity for finding in findings), default=Severity.OK)
+
+
+def _check_nodes(nodes: Sequence[NodeFacts]) -> list[Finding]:
+    """A node with one role is named by that role, and a node with several is named once."""
+    findings = []
+    lost_roles = set()
+    for role in _REGISTERED_ROLES:
+        with_role = [node for node in nodes if role in node.roles]
+        if all(node.fenced for node in with_role):
+            ids = tuple(sorted(node.node_id for node in with_role))
+            findings.append(Finding(Severity.CRITICAL, f"no {role} is up", ids))
+            lost_roles.add(role)
+    down: dict[str, list[int]] = {noun: [] for noun in (*_REGISTERED_ROLES, "node")}
+    for node in nodes:
+        if node.fenced and not lost_roles.issuperset(node.roles):
+            noun = next(iter(node.roles)) if len(node.roles) == 1 else "node"
+            down.setdefault(noun, []).append(node.node_id)
+    for noun, node_ids in down.items():
+        findings += _warn(node_ids, noun, "down")
+    return findings
+
+
+def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
+    if not facts.quorum_has_leader:
+        return [Finding(Severity.CRITICAL, "the metadata quorum has no leader")]
+    findings = []
+    if not facts.has_controller:
+        findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
+    disconnected = set(facts.disconnected_voter_ids) - down
+    return findings + _warn(disconnected, "metadata node", "not connected")
+
+
+def _check_partitions(
+    severity: Severity,
+    state: str,
+    partitions: Sequence[PartitionFacts],
+    may_name: Callable[[str], bool],
+) -> list[Finding]:
+    if not partitions:
+        return []
+    named = (f"{one.topic}:{one.number}" for one in partitions if may_name(one.topic))
+    shown = list(islice(named, _EXAMPLES_MAX))
+    more = ", …" if len(partitions) > len(shown) else ""
+    examples = f" ({', '.join(shown)}{more})" if shown else ""
+    count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
+    return [Finding(severity, f"{count} {state}{examples}")]
+
+
+def _warn(node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
+    """Return a warning such as ``brokers 2 and 3 are down``, unless there are no nodes."""
+    if not node_ids:
+        return []
+    ids = tuple(sorted(node_ids))
+    *others, last = map(str, ids)
+    subject = f"{noun}s {', '.join(others)} and {last} are" if others else f"{noun} {last} is"
+    return [Finding(Severity.WARNING, f"{subject} {state}", ids)]
