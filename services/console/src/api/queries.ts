@@ -1,0 +1,75 @@
+/** The reads that several pages share. Each is repeated while a visible page uses it. */
+
+import { QueryCache, QueryClient, useQuery } from "@tanstack/react-query";
+import { coordinator, metadata, monitoring, security } from "./clients";
+import { authorization } from "./credentials";
+import { failureOf } from "./failure";
+
+const REFRESH_MS = 3_000;
+const CALLER_REFRESH_MS = 5_000;
+const RECONNECT_MS = 1_000;
+const CALLER = "caller";
+
+export const queryClient: QueryClient = new QueryClient({
+  defaultOptions: {
+    // The browser's idea of being offline says nothing about a broker on the same machine.
+    queries: { refetchInterval: REFRESH_MS, retry: false, staleTime: 1_000, networkMode: "always" },
+    mutations: { networkMode: "always" },
+  },
+  queryCache: new QueryCache({
+    onError(error, query) {
+      const { unreachable, reason } = failureOf(error);
+      if (query.queryKey[0] !== CALLER && (unreachable || reason === "UNAUTHENTICATED")) {
+        void queryClient.refetchQueries({ queryKey: [CALLER] }, { cancelRefetch: false });
+      }
+    },
+  }),
+});
+
+// One user must not see the cached data of another.
+authorization.subscribe(() => void queryClient.resetQueries());
+
+/** The identity and the general permissions of the user. This call also tests the connection. */
+export function useCaller() {
+  return useQuery({
+    queryKey: [CALLER],
+    async queryFn({ signal }) {
+      const identity = await security.describeCaller({}, { signal });
+      return { identity, permissions: await security.describePermissions({}, { signal }) };
+    },
+    refetchInterval({ state }) {
+      if (!state.error) return CALLER_REFRESH_MS;
+      // Repeating rejected credentials would count as failed logins.
+      return failureOf(state.error).reason === "UNAUTHENTICATED" ? false : RECONNECT_MS;
+    },
+    refetchOnWindowFocus: ({ state }) => !state.error,
+  });
+}
+
+export function useHealth(enabled = true) {
+  return useQuery({
+    queryKey: ["health"],
+    queryFn: ({ signal }) => monitoring.describeHealth({}, { signal }),
+    enabled,
+  });
+}
+
+export function useCluster() {
+  return useQuery({
+    queryKey: ["cluster"],
+    queryFn: ({ signal }) => metadata.describeCluster({ includeLoads: true }, { signal }),
+  });
+}
+
+export const allTopics = {
+  queryKey: ["topics"],
+  queryFn: ({ signal }: { signal: AbortSignal }) => monitoring.describeTopicUsage({}, { signal }),
+};
+
+/** The lag of all groups, or of the groups that read one topic. */
+export function useLag(topic = "") {
+  return useQuery({
+    queryKey: ["lag", topic],
+    queryFn: ({ signal }) => coordinator.describeLag({ topic }, { signal }),
+  });
+}

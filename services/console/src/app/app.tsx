@@ -1,0 +1,54 @@
+/** Decides between the sign-in form and the console. */
+
+import { AclOperation } from "@millstream/v1/security_service_pb";
+import { WifiOff } from "lucide-react";
+import { useState } from "react";
+import { authorization } from "../api/credentials";
+import { failureOf } from "../api/failure";
+import { useCaller } from "../api/queries";
+import { useStore } from "../store";
+import { Empty } from "../ui/states";
+import { Shell } from "./shell";
+import { SignIn } from "./sign_in";
+
+export function App() {
+  const credentials = useStore(authorization);
+  // A change of user discards everything that the pages hold.
+  return <Session key={credentials} hasCredentials={Boolean(credentials)} />;
+}
+
+function Session({ hasCredentials }: { hasCredentials: boolean }) {
+  const { data, error } = useCaller();
+  const [wantsSignIn, setWantsSignIn] = useState(false);
+  const failure = error && failureOf(error);
+
+  if (failure?.reason === "UNAUTHENTICATED") {
+    return <SignIn reason={hasCredentials ? failure.message : undefined} />;
+  }
+  if (!data) {
+    return (
+      <main className="centered" aria-busy={!failure}>
+        {failure && (
+          <Empty icon={WifiOff} title="The console cannot connect">
+            <p>{failure.message} The console keeps trying.</p>
+          </Empty>
+        )}
+      </main>
+    );
+  }
+  const { identity, permissions } = data;
+  const maySignIn = identity.authenticationMode !== "off" && identity.method === "none";
+  const seesAnything = [permissions.cluster, permissions.anyTopic].some((one) =>
+    one?.operations.includes(AclOperation.DESCRIBE),
+  );
+  if (maySignIn && (wantsSignIn || !seesAnything)) {
+    return <SignIn onCancel={seesAnything ? () => setWantsSignIn(false) : undefined} />;
+  }
+  return (
+    <Shell
+      identity={identity}
+      disconnected={Boolean(failure)}
+      onSignIn={maySignIn ? () => setWantsSignIn(true) : undefined}
+    />
+  );
+}

@@ -1,0 +1,199 @@
+/** The navigation, and the page that the URL selects. */
+
+import { HealthStatus } from "@millstream/v1/monitoring_service_pb";
+import { AclOperation, type DescribeCallerResponse } from "@millstream/v1/security_service_pb";
+import {
+  Compass,
+  Keyboard,
+  Layers,
+  Lock,
+  LogIn,
+  LogOut,
+  Moon,
+  ScrollText,
+  Server,
+  ShieldCheck,
+  Sun,
+  Users,
+  WifiOff,
+} from "lucide-react";
+import { useEffect, useRef, useState } from "react";
+import { AccessPage } from "../access/access_page";
+import { signOut } from "../api/credentials";
+import { useMay } from "../api/permissions";
+import { useHealth } from "../api/queries";
+import { ClusterPage } from "../cluster/cluster_page";
+import { healthTone } from "../cluster/health";
+import { GroupPage } from "../groups/group_page";
+import { GroupsPage } from "../groups/groups_page";
+import { LogsPage } from "../logs/logs_page";
+import { href, navigate, useRoute } from "../route";
+import { useStore } from "../store";
+import { TopicPage } from "../topics/topic_page";
+import { TopicsPage } from "../topics/topics_page";
+import { Button } from "../ui/button";
+import { Page } from "../ui/layout";
+import { Empty } from "../ui/states";
+import { theme, toggleTheme } from "../ui/theme";
+import { Toasts } from "../ui/toasts";
+import { CrashGuard } from "./crash_guard";
+import { Logo } from "./logo";
+import { ShortcutsDialog, useShortcuts } from "./shortcuts";
+
+interface Props {
+  identity: DescribeCallerResponse;
+  disconnected: boolean;
+  onSignIn?: () => void;
+}
+
+function useSections(identity: DescribeCallerResponse, name: string) {
+  const [onTopics, onGroups] = [useMay("anyTopic"), useMay("anyGroup")];
+  const seesCluster = useMay("cluster")(AclOperation.DESCRIBE);
+  const sections = [
+    {
+      page: "logs",
+      title: "Logs",
+      icon: ScrollText,
+      allowed: onTopics(AclOperation.READ),
+      content: <LogsPage />,
+    },
+    {
+      page: "topics",
+      title: "Topics",
+      icon: Layers,
+      allowed: onTopics(AclOperation.DESCRIBE),
+      content: name ? <TopicPage name={name} /> : <TopicsPage />,
+    },
+    {
+      page: "groups",
+      title: "Groups",
+      icon: Users,
+      allowed: onGroups(AclOperation.DESCRIBE),
+      content: name ? <GroupPage name={name} /> : <GroupsPage />,
+    },
+    {
+      page: "cluster",
+      title: "Cluster",
+      icon: Server,
+      allowed: seesCluster,
+      content: <ClusterPage />,
+    },
+    {
+      page: "access",
+      title: "Access",
+      icon: ShieldCheck,
+      allowed: seesCluster,
+      content: <AccessPage />,
+    },
+  ];
+  return sections.filter(({ page }) => page !== "access" || identity.authenticationMode !== "off");
+}
+
+export function Shell({ identity, disconnected, onSignIn }: Props) {
+  const route = useRoute();
+  const sections = useSections(identity, route.name);
+  const allowed = sections.filter((section) => section.allowed);
+  const first = (allowed[0] ?? sections[0])?.page ?? "";
+  const current = sections.find(({ page }) => page === (route.page || first));
+  useEffect(() => {
+    if (!route.page) navigate(href(first), { replace: true });
+  }, [route.page, first]);
+  const health = useHealth(allowed.some(({ page }) => page === "cluster")).data;
+  const isDark = useStore(theme) === "dark";
+  const main = useRef<HTMLElement>(null);
+  const [showsShortcuts, setShowsShortcuts] = useState(false);
+  useShortcuts(() => setShowsShortcuts(true));
+  const user = identity.principal.replace(/^User:/, "");
+
+  return (
+    <div className="shell">
+      <Button className="skip" onClick={() => main.current?.focus()}>
+        Skip to the content
+      </Button>
+      <header className="sidebar">
+        <Logo />
+        <nav aria-label="Main">
+          {allowed.map(({ page, title, icon: Icon }, index) => (
+            <a
+              key={page}
+              href={href(page)}
+              aria-current={page === current?.page ? "page" : undefined}
+              data-shortcut={index + 1}
+            >
+              <Icon aria-hidden />
+              {title}
+              {page === "cluster" && health && health.status !== HealthStatus.OK && (
+                <span
+                  className={`dot ${healthTone(health.status)}`}
+                  role="img"
+                  aria-label="has problems"
+                />
+              )}
+            </a>
+          ))}
+        </nav>
+        <div className="account">
+          {identity.method !== "none" && (
+            <span className="user" title={identity.principal}>
+              {user}
+            </span>
+          )}
+          <div>
+            <Button
+              kind="quiet"
+              icon={isDark ? Sun : Moon}
+              label={`Use the ${isDark ? "light" : "dark"} theme`}
+              onClick={toggleTheme}
+            />
+            <Button
+              kind="quiet"
+              className="minor"
+              icon={Keyboard}
+              label="Keyboard shortcuts"
+              onClick={() => setShowsShortcuts(true)}
+            />
+            {onSignIn && (
+              <Button kind="quiet" icon={LogIn} onClick={onSignIn}>
+                Sign in
+              </Button>
+            )}
+            {!["none", "certificate"].includes(identity.method) && (
+              <Button kind="quiet" icon={LogOut} label="Sign out" onClick={signOut} />
+            )}
+          </div>
+        </div>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {disconnected && (
+          <div className="banner" role="alert">
+            <WifiOff aria-hidden />
+            The broker at {location.host} does not respond, so this page may be out of date.
+            Reconnecting…
+          </div>
+        )}
+        <CrashGuard key={`${current?.page}/${route.name}`}>
+          {current?.allowed ? (
+            current.content
+          ) : (
+            <Page title={current?.title ?? "Not found"}>
+              {current ? (
+                <Empty icon={Lock} title="You have no access to this page">
+                  <p>
+                    The ACLs do not give {identity.principal} the permission. Ask an administrator
+                    for it.
+                  </p>
+                </Empty>
+              ) : (
+                <Empty icon={Compass} title="There is no such page">
+                  <a href="#/">Go to the first page</a>
+                </Empty>
+              )}
+            </Page>
+          )}
+        </CrashGuard>
+        {showsShortcuts && <ShortcutsDialog onClose={() => setShowsShortcuts(false)} />}
+        <Toasts />
+      </main>
+    </div>
+  );
+}

@@ -1,0 +1,85 @@
+import { useMutation, useQueryClient } from "@tanstack/react-query";
+import { useState } from "react";
+import { security } from "../api/clients";
+import { basic, bearer, signIn } from "../api/credentials";
+import { failureOf } from "../api/failure";
+import { Button } from "../ui/button";
+import { Choice, Input, textOf } from "../ui/fields";
+import { useTitle } from "../ui/layout";
+import { Notice } from "../ui/states";
+import { Logo } from "./logo";
+
+interface Props {
+  /** Why the earlier credentials no longer work. */
+  reason?: string;
+  onCancel?: () => void;
+}
+
+export function SignIn({ reason, onCancel }: Props) {
+  useTitle("Sign in");
+  const queries = useQueryClient();
+  const [method, setMethod] = useState<"token" | "password">("token");
+  const attempt = useMutation({
+    async mutationFn(form: FormData) {
+      const authorization =
+        method === "token"
+          ? bearer(textOf(form, "token"))
+          : basic(textOf(form, "user").trim(), textOf(form, "password"));
+      if (/[^ -~]/.test(authorization)) throw new Error("This text is not a token.");
+      await security.describeCaller({}, { headers: { authorization } });
+      signIn(authorization);
+      // The credentials may be the ones that were rejected a moment ago.
+      await queries.invalidateQueries();
+    },
+  });
+  const problem = attempt.error
+    ? failureOf(attempt.error).message
+    : reason && `You were signed out. ${reason}`;
+  return (
+    <main className="centered">
+      <form
+        className="card form sign-in"
+        onSubmit={(event) => {
+          event.preventDefault();
+          attempt.mutate(new FormData(event.currentTarget));
+        }}
+      >
+        <Logo />
+        <h1>Sign in to {location.host}</h1>
+        <Choice
+          label="Method"
+          options={{ token: "Token", password: "Password" }}
+          value={method}
+          onChange={setMethod}
+        />
+        {method === "token" ? (
+          <Input
+            key="token"
+            label="Token"
+            name="token"
+            type="password"
+            required
+            autoFocus
+            hint="An API token, the admin token, or a JWT."
+          />
+        ) : (
+          <>
+            <Input label="User name" name="user" required autoFocus autoComplete="username" />
+            <Input
+              label="Password"
+              name="password"
+              type="password"
+              required
+              autoComplete="current-password"
+            />
+          </>
+        )}
+        {problem && <Notice tone="bad">{problem}</Notice>}
+        <Button type="submit" kind="primary" disabled={attempt.isPending}>
+          Sign in
+        </Button>
+        {onCancel && <Button onClick={onCancel}>Continue without signing in</Button>}
+      </form>
+    </main>
+  );
+}

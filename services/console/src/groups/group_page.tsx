@@ -1,0 +1,162 @@
+/** One consumer group: its lag, its members, and the causes of its rebalances. */
+
+import type { DescribeGroupResponse, GroupLag } from "@millstream/v1/group_coordinator_service_pb";
+import { AclOperation } from "@millstream/v1/security_service_pb";
+import { useQuery } from "@tanstack/react-query";
+import { RotateCcw, SearchX, Trash2 } from "lucide-react";
+import { useMemo, useState } from "react";
+import { coordinator } from "../api/clients";
+import { failureOf } from "../api/failure";
+import { useMayOn } from "../api/permissions";
+import { href, navigate } from "../route";
+import { compact, count, counted, duration, rate, UNKNOWN } from "../text/numbers";
+import { Button } from "../ui/button";
+import { Chart } from "../ui/chart";
+import { FormDialog } from "../ui/dialog";
+import { Card, Page, Stat, Stats } from "../ui/layout";
+import { Empty, Loaded, Notice } from "../ui/states";
+import { Members, Partitions, Rebalances } from "./group_tables";
+import { MissingCoordinators, StateBadge, TREND_TONES } from "./lag";
+import { ResetDialog } from "./reset_dialog";
+import { trendOf } from "./trend";
+
+const PARENT = { page: "groups", title: "Groups" };
+
+export function GroupPage({ name }: { name: string }) {
+  const may = useMayOn("groups", name);
+  const [dialog, setDialog] = useState<"reset" | "delete">();
+  const query = useQuery({
+    queryKey: ["group", name],
+    async queryFn({ signal }) {
+      const [group, lags] = await Promise.all([
+        coordinator.describeGroup({ groupId: name }, { signal }),
+        coordinator.describeLag({ groupIds: [name], includePartitions: true }, { signal }),
+      ]);
+      return { group, lags, lag: lags.groups[0] };
+    },
+  });
+  if (query.error && failureOf(query.error).reason === "UNKNOWN_GROUP") {
+    return (
+      <Page title={name} parent={PARENT}>
+        <Empty icon={SearchX} title="There is no such group">
+          <p>It may have been deleted, or its offsets may have expired.</p>
+        </Empty>
+      </Page>
+    );
+  }
+  const { group, lag } = query.data ?? {};
+  const close = () => setDialog(undefined);
+  const actions = group && (
+    <>
+      {may(AclOperation.READ) && !!lag?.topics.length && (
+        <Button icon={RotateCcw} onClick={() => setDialog("reset")}>
+          Reset offsets
+        </Button>
+      )}
+      {may(AclOperation.DELETE) && (
+        <Button icon={Trash2} onClick={() => setDialog("delete")}>
+          Delete
+        </Button>
+      )}
+    </>
+  );
+  return (
+    <Page
+      title={name}
+      parent={PARENT}
+      badge={group && <StateBadge state={group.state} />}
+      actions={actions}
+    >
+      <Loaded query={query}>
+        {({ group, lags, lag }) => (
+          <>
+            <MissingCoordinators lag={lags} />
+            {lag && <LagSummary group={group} lag={lag} intervalMs={lags.historyIntervalMs} />}
+            <Partitions group={group} lag={lag} />
+            <Members group={group} />
+            <Rebalances group={group} />
+            {dialog === "reset" && lag && <ResetDialog lag={lag} onClose={close} />}
+            {dialog === "delete" && <DeleteDialog group={group} onClose={close} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function LagSummary({
+  group,
+  lag,
+  intervalMs,
+}: {
+  group: DescribeGroupResponse;
+  lag: GroupLag;
+  intervalMs: number;
+}) {
+  const { direction, perSecond } = trendOf(lag.history, lag.lagRecords, intervalMs);
+  const remainingMs = Math.round(Number(lag.lagRecords) / -perSecond) * 1000;
+  const notes = {
+    growing: `by about ${rate(perSecond)}`,
+    shrinking: `caught up in about ${duration(remainingMs)}`,
+    steady: "in the last two minutes",
+    "caught up": "every record is processed",
+    unknown: "not enough samples yet",
+  };
+  const chart = useMemo(() => {
+    const nowMs = Date.now();
+    const values = lag.history.map(Number);
+    const timesMs = values.map((_, index) => nowMs - (values.length - 1 - index) * intervalMs);
+    return { timesMs, series: [{ name: "Lag", color: "chart-1", values }] };
+  }, [lag.history, intervalMs]);
+  return (
+    <>
+      <Stats>
+        <Stat name="Lag" value={count(lag.lagRecords)} note="records not yet processed" />
+        <Stat name="Time behind" value={duration(lag.lagMs)} note="in the slowest partition" />
+        <Stat
+          name="Trend"
+          value={direction === "unknown" ? UNKNOWN : direction}
+          tone={TREND_TONES[direction]}
+          note={notes[direction]}
+        />
+        <Stat
+          name="Members"
+          value={count(group.members.length)}
+          note={`reading ${counted(lag.topics.length, "topic")}`}
+        />
+      </Stats>
+      {lag.history.length > 1 && (
+        <Card title="Lag in records">
+          <Chart label={`The lag is ${direction}.`} {...chart} format={compact} height={160} />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function DeleteDialog({ group, onClose }: { group: DescribeGroupResponse; onClose: () => void }) {
+  const { groupId, members } = group;
+  async function remove() {
+    await coordinator.deleteGroup({ groupId });
+    navigate(href("groups"));
+    return `Deleted the group ${groupId}.`;
+  }
+  return (
+    <FormDialog
+      title={`Delete ${groupId}`}
+      action="Delete the group"
+      confirm={groupId}
+      disabled={members.length > 0}
+      submit={remove}
+      onClose={onClose}
+    >
+      <p>
+        This deletes the group’s committed offsets, and cannot be undone. The records stay in their
+        topics.
+      </p>
+      {members.length > 0 && (
+        <Notice tone="warning">Stop the group’s {counted(members.length, "member")} first.</Notice>
+      )}
+    </FormDialog>
+  );
+}

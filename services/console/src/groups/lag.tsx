@@ -1,0 +1,124 @@
+/** Shows the state and the lag of groups. */
+
+import {
+  type DescribeLagResponse,
+  type GroupLag,
+  GroupState,
+} from "@millstream/v1/group_coordinator_service_pb";
+import type { ReactNode } from "react";
+import { sentence } from "../api/failure";
+import { href } from "../route";
+import { escaped } from "../text/escapes";
+import { count, duration, UNKNOWN } from "../text/numbers";
+import { Badge, Links, type Tone } from "../ui/layout";
+import { Notice } from "../ui/states";
+import { type Column, Table } from "../ui/table";
+import { type Trend, trendOf } from "./trend";
+
+const [SPARK_WIDTH, SPARK_HEIGHT] = [72, 20];
+export const TREND_TONES: Record<Trend["direction"], Tone> = {
+  growing: "warning",
+  shrinking: "ok",
+  "caught up": "ok",
+  steady: "neutral",
+  unknown: "neutral",
+};
+
+export function StateBadge({ state }: { state: GroupState }) {
+  if (state === GroupState.STABLE) return <Badge tone="ok">Stable</Badge>;
+  if (state === GroupState.EMPTY) return <Badge tone="neutral">No members</Badge>;
+  return <Badge tone="warning">Rebalancing</Badge>;
+}
+
+function TrendCell({ group, intervalMs }: { group: GroupLag; intervalMs: number }) {
+  const { direction } = trendOf(group.history, group.lagRecords, intervalMs);
+  const values = group.history.map(Number);
+  const highest = Math.max(1, ...values);
+  const points = values.map(
+    (value, index) =>
+      `${(index / Math.max(1, values.length - 1)) * SPARK_WIDTH},${(1 - value / highest) * SPARK_HEIGHT}`,
+  );
+  return (
+    <span className={`trend ${TREND_TONES[direction]}`}>
+      <svg
+        className="minor"
+        viewBox={`-1 -1 ${SPARK_WIDTH + 2} ${SPARK_HEIGHT + 2}`}
+        aria-hidden="true"
+      >
+        <polyline points={points.join(" ")} />
+      </svg>
+      {direction === "unknown" ? UNKNOWN : direction}
+    </span>
+  );
+}
+
+export function MissingCoordinators({ lag }: { lag: DescribeLagResponse }) {
+  return (
+    lag.failures.length > 0 && (
+      <Notice tone="warning">Groups may be missing. {lag.failures.map(sentence).join(" ")}</Notice>
+    )
+  );
+}
+
+interface Props {
+  groups: GroupLag[];
+  intervalMs: number;
+  showsTopics?: boolean;
+  empty: ReactNode;
+}
+
+export function LagTable({ groups, intervalMs, showsTopics, empty }: Props) {
+  const topics: Column<GroupLag> = {
+    title: "Topics",
+    minor: true,
+    cell: (group) => <Links page="topics" names={group.topics} />,
+  };
+  const columns: Column<GroupLag>[] = [
+    {
+      title: "Group",
+      sortKey: (group) => group.groupId,
+      cell: (group) => (
+        <a className="name" href={href("groups", group.groupId)}>
+          {escaped(group.groupId)}
+        </a>
+      ),
+    },
+    {
+      title: "State",
+      minor: true,
+      sortKey: (group) => group.state,
+      cell: (group) => <StateBadge state={group.state} />,
+    },
+    {
+      title: "Members",
+      numeric: true,
+      minor: true,
+      sortKey: (group) => group.memberCount,
+      cell: (group) => count(group.memberCount),
+    },
+    ...(showsTopics ? [topics] : []),
+    {
+      title: "Lag",
+      numeric: true,
+      sortKey: (group) => group.lagRecords,
+      cell: (group) => count(group.lagRecords),
+    },
+    {
+      title: "Time behind",
+      numeric: true,
+      sortKey: (group) => group.lagMs,
+      cell: (group) => duration(group.lagMs),
+    },
+    { title: "Trend", cell: (group) => <TrendCell group={group} intervalMs={intervalMs} /> },
+  ];
+  return (
+    <Table
+      name="groups"
+      columns={columns}
+      rows={groups}
+      rowKey={(group) => group.groupId}
+      sort="-Lag"
+      empty={empty}
+    />
+  );
+}

@@ -1,0 +1,56 @@
+/** Writes records as text. */
+
+import { escaped } from "../../text/escapes";
+import { iso } from "../../text/times";
+import type { Line } from "./line";
+
+const HEX_WIDTH = 16;
+const STRICT = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+export function hexDump(bytes: Uint8Array): string {
+  const rows = [];
+  for (let start = 0; start < bytes.length; start += HEX_WIDTH) {
+    const row = [...bytes.subarray(start, start + HEX_WIDTH)];
+    const hex = row.map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
+    const text = row.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : "."));
+    rows.push(
+      `${start.toString(16).padStart(8, "0")}  ${hex.padEnd(HEX_WIDTH * 3)} ${text.join("")}`,
+    );
+  }
+  return rows.join("\n");
+}
+
+/** Returns `{name: text}`, or `{nameBase64: …}` if the bytes are not valid UTF-8. */
+function textOrBase64(name: string, bytes: Uint8Array | undefined): Record<string, string | null> {
+  try {
+    return { [name]: bytes ? STRICT.decode(bytes) : null };
+  } catch {
+    return {
+      [`${name}Base64`]: btoa(
+        Array.from(bytes ?? [], (byte) => String.fromCharCode(byte)).join(""),
+      ),
+    };
+  }
+}
+
+/** Returns a line of JSON with the fields that `millstream search` writes into a pipe. */
+export function jsonLine(line: Line): string {
+  const value = textOrBase64("value", line.value);
+  const headers = line.headers.map((one) => ({
+    name: one.name,
+    ...textOrBase64("value", one.value),
+  }));
+  return JSON.stringify({
+    topic: line.topic,
+    partition: line.partition,
+    offset: Number(line.offset),
+    timestampMs: line.timestampMs,
+    ...textOrBase64("key", line.key),
+    ...(value.value && line.isStructured ? { value: line.json } : value),
+    ...(headers.length ? { headers } : {}),
+  });
+}
+
+export function textLine(line: Line): string {
+  return `${iso(line.timestampMs)} ${line.topic} ${escaped(line.text).trimEnd()}`;
+}

@@ -1,0 +1,70 @@
+/** Builds queries in the syntax of `millstream search`. */
+
+import type { Field } from "./line";
+
+const KEYWORD = /^(AND|OR|NOT)$/;
+const QUOTED = /"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g;
+const VALUE_LENGTH_MAX = 1_000;
+
+function quoted(text: string): string {
+  return `"${text.replace(/["\\]/g, "\\$&")}"`;
+}
+
+export function nameInQuery(name: string): string {
+  return /^[\w@][\w.@/-]*$/.test(name) && !KEYWORD.test(name) ? name : quoted(name);
+}
+
+export function valueInQuery(value: string): string {
+  return /^[\w./@-]+$/.test(value) && !KEYWORD.test(value) ? value : quoted(value);
+}
+
+/** False for values that a one-line query cannot hold, and for text that was not valid UTF-8. */
+export function canFilter({ name, value = "", searchable }: Field): boolean {
+  return (
+    searchable &&
+    name !== "" &&
+    value.length <= VALUE_LENGTH_MAX &&
+    !/[\n\r\0\ufffd]/.test(name + value)
+  );
+}
+
+/** Returns the term for the lines that have this field's value, or for all other lines. */
+export function termFor({ name, value }: Pick<Field, "name" | "value">, wanted = true): string {
+  if (value === undefined) return `${nameInQuery(name)}${wanted ? "!=" : "="}*`;
+  return `${nameInQuery(name)}${wanted ? "=" : "!="}${valueInQuery(value)}`;
+}
+
+function hasOuterOr(query: string): boolean {
+  let outer = query.replace(QUOTED, " x ");
+  for (let before = ""; before !== outer; ) {
+    before = outer;
+    outer = outer.replace(/\([^()]*\)/g, " x ");
+  }
+  return /(^|\s)OR(\s|$)/.test(outer);
+}
+
+/** Returns a query for the lines that match both `query` and `term`. */
+export function narrowed(query: string, term: string): string {
+  const old = query.trim();
+  if (hasOuterOr(old)) return `(${old}) ${term}`;
+  if (old === term) return old;
+  return old ? `${old} ${term}` : term;
+}
+
+export function topicList(text: string): string[] {
+  return text.split(/[\s,]+/).filter(Boolean);
+}
+
+/** True if the topic is the one that `entry` names, or matches its glob pattern. */
+export function selects(entry: string, topic: string): boolean {
+  const pattern = entry
+    .replace(/[.+^${}()|\\]/g, "\\$&")
+    .replace(/\*+/g, ".*")
+    .replaceAll("?", ".")
+    .replaceAll("[!", "[^");
+  try {
+    return new RegExp(`^${pattern}$`).test(topic);
+  } catch {
+    return false; // The broker explains what is wrong with the pattern.
+  }
+}

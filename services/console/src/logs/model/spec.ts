@@ -1,0 +1,56 @@
+/** A search as the URL describes it, and the same search as a command. */
+
+import type { Params } from "../../route";
+import { shellWord } from "../../text/escapes";
+import { iso } from "../../text/times";
+import { topicList } from "./query";
+
+export interface Spec {
+  topics: string[];
+  query: string;
+  /** An age such as `1h`, or a time. Empty: no limit. */
+  since: string;
+  until: string;
+}
+
+/** The value of the parameter `since` for a search without a start time. */
+export const ALL_TIME = "all";
+export const DEFAULT_SINCE = "1h";
+
+export function specOf(params: URLSearchParams): Spec {
+  const topics = topicList(params.get("topics") ?? "");
+  const since = params.get("since") ?? DEFAULT_SINCE;
+  return {
+    topics: topics.length ? topics : ["*"],
+    query: params.get("q") ?? "",
+    since: since === ALL_TIME ? "" : since,
+    until: params.get("until") ?? "",
+  };
+}
+
+export function periodParams(fromMs: number, toMs: number): Params {
+  return { since: iso(Math.floor(fromMs)), until: iso(Math.ceil(toMs)), live: "" };
+}
+
+const UNIT_MS: Record<string, number> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
+
+/** Returns the milliseconds of an age such as `15m`, or undefined for any other text. */
+export function ageMs(text: string): number | undefined {
+  const [, number, unit = ""] = /^(\d+)([smhdw])$/.exec(text) ?? [];
+  return number ? Number(number) * (UNIT_MS[unit] ?? 0) : undefined;
+}
+
+/** `address` is the URL of the console. */
+export function command(spec: Spec, isLive: boolean, address: URL): string {
+  const isSecure = address.protocol === "https:";
+  const server = `${address.hostname}:${address.port || (isSecure ? 443 : 80)}`;
+  const words = [
+    ...["millstream", isLive ? "tail" : "search", "-b", server],
+    ...(isSecure ? ["-X", "security.protocol=SSL"] : []),
+    ...(spec.since && !isLive ? ["--since", spec.since] : []),
+    ...(spec.until ? ["--until", spec.until] : []),
+  ];
+  const operands = [spec.topics.join(","), spec.query].filter(Boolean);
+  if (operands.some((operand) => operand.startsWith("-"))) words.push("--");
+  return [...words, ...operands].map(shellWord).join(" ");
+}

@@ -1,0 +1,15 @@
+/** What a click on a line can do to the page around it. */
+
+import { createContext } from "react";
+import type { Line } from "../model/line";
+
+export interface LineActions {
+  /** Adds a term to the query. */
+  filter: (term: string) => void;
+  showSurroundings: (line: Line) => void;
+  /** `term` is the query for all lines of the trace. */
+  showTrace: (term: string, line: Line) => void;
+}
+
+// The logs page always provides the value.
+export const LineActionsContext = createContext(null as unknown as LineActions);

@@ -1,0 +1,166 @@
+/** Everything about one record. */
+
+import { CircleMinus, CirclePlus, Copy, Download, Link, Rows3, Waypoints } from "lucide-react";
+import { use } from "react";
+import { absolute, hrefWith, setParams, useRoute } from "../../route";
+import { escaped } from "../../text/escapes";
+import { bytes } from "../../text/numbers";
+import { iso } from "../../text/times";
+import { Button } from "../../ui/button";
+import { copy, saveFile } from "../../ui/export";
+import { Choice } from "../../ui/fields";
+import { decode, type Field, type Line } from "../model/line";
+import { canFilter, termFor } from "../model/query";
+import { periodParams } from "../model/spec";
+import { LineActionsContext } from "./actions";
+import { Highlighted } from "./highlighted";
+import { ValueView } from "./value_view";
+
+const VIEWS = { fields: "Fields", json: "JSON", text: "Text", hex: "Hex" };
+const VALUE_LENGTH_MAX = 20_000;
+// A link to a line shows this much time on each side of it.
+const LINK_MARGIN_MS = 300_000;
+
+export function Details({ line }: { line: Line }) {
+  const actions = use(LineActionsContext);
+  const wanted = useRoute().params.get("view") ?? "";
+  const view = Object.hasOwn(VIEWS, wanted) ? (wanted as keyof typeof VIEWS) : "fields";
+  const { trace, timestampMs } = line;
+
+  function copyLink() {
+    const period = periodParams(timestampMs - LINK_MARGIN_MS, timestampMs + LINK_MARGIN_MS);
+    void copy(
+      absolute(hrefWith({ ...period, open: line.id, around: "", trace: "", at: "" })),
+      "the link",
+    );
+  }
+
+  return (
+    <div className="details">
+      <div className="details-bar">
+        <Choice
+          label="View"
+          options={VIEWS}
+          value={view}
+          onChange={(to) => setParams({ view: to === "fields" ? "" : to })}
+        />
+        <Button icon={Rows3} onClick={() => actions.showSurroundings(line)}>
+          Surrounding lines
+        </Button>
+        {trace && (
+          <Button icon={Waypoints} onClick={() => actions.showTrace(termFor(trace), line)}>
+            Whole {trace.name === "trace_id" ? "trace" : "request"}
+          </Button>
+        )}
+        <div className="actions">
+          <Button kind="quiet" icon={Link} label="Copy a link to this line" onClick={copyLink} />
+          <Button
+            kind="quiet"
+            icon={Copy}
+            label="Copy the value"
+            onClick={() => copy(escaped(line.text), "the value")}
+          />
+          <Button
+            kind="quiet"
+            icon={Download}
+            label="Download the value"
+            onClick={() =>
+              saveFile(`${line.topic}-${line.partition}-${line.offset}.bin`, [
+                new Uint8Array(line.value ?? []),
+              ])
+            }
+          />
+        </div>
+      </div>
+      {view === "fields" ? <Fields line={line} /> : <ValueView line={line} view={view} />}
+    </div>
+  );
+}
+
+function Fields({ line }: { line: Line }) {
+  const traceback = line.isStructured ? line.traceback : undefined;
+  const fact = (name: string, value: string) => ({ name, value, searchable: false });
+  const record: Field[] = [
+    { name: "@topic", value: line.topic, searchable: true },
+    fact("partition", String(line.partition)),
+    fact("offset", String(line.offset)),
+    fact("timestamp", iso(line.timestampMs)),
+    fact("size", line.value ? bytes(line.value.length) : "null"),
+    { name: "key", value: line.key && decode(line.key), searchable: Boolean(line.key) },
+    ...line.headerFields,
+  ];
+  const fields = line.fields.filter((field) => field !== traceback);
+  if (!line.isStructured)
+    fields.unshift({ name: "message", value: line.value && line.text, searchable: true });
+  return (
+    <>
+      <div className="field-lists">
+        <FieldList title="Fields" fields={fields} matches={line.matches} />
+        <FieldList title="Record" fields={record} matches={line.matches} />
+      </div>
+      {traceback && (
+        <div>
+          <h3>Traceback</h3>
+          <pre className="traceback">
+            <Highlighted text={shortened(traceback.value ?? "")} matches={line.matches} />
+          </pre>
+        </div>
+      )}
+    </>
+  );
+}
+
+function shortened(value: string): string {
+  const note = value.length > VALUE_LENGTH_MAX ? "… (download the value for the rest)" : "";
+  return escaped(value.slice(0, VALUE_LENGTH_MAX)) + note;
+}
+
+function FieldList({
+  title,
+  fields,
+  matches,
+}: {
+  title: string;
+  fields: Field[];
+  matches: readonly string[];
+}) {
+  const { filter } = use(LineActionsContext);
+  return (
+    <div>
+      <h3>{title}</h3>
+      <dl className="field-list">
+        {fields.map((field, index) => (
+          // biome-ignore lint/suspicious/noArrayIndexKey: the elements of an array share a name.
+          <div key={index}>
+            <dt>{shortened(field.name)}</dt>
+            <dd>
+              <span>
+                {field.value === undefined ? (
+                  <i>null</i>
+                ) : (
+                  <Highlighted text={shortened(field.value)} matches={matches} />
+                )}
+              </span>
+              {canFilter(field) && (
+                <span className="filters">
+                  <Button
+                    kind="quiet"
+                    icon={CirclePlus}
+                    label={`Show only this ${escaped(field.name)}`}
+                    onClick={() => filter(termFor(field))}
+                  />
+                  <Button
+                    kind="quiet"
+                    icon={CircleMinus}
+                    label={`Hide this ${escaped(field.name)}`}
+                    onClick={() => filter(termFor(field, false))}
+                  />
+                </span>
+              )}
+            </dd>
+          </div>
+        ))}
+      </dl>
+    </div>
+  );
+}

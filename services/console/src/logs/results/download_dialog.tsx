@@ -1,0 +1,75 @@
+/** Saves the hits of a search as a file. */
+
+import { useEffect, useState } from "react";
+import { search } from "../../api/clients";
+import { count, counted } from "../../text/numbers";
+import { iso } from "../../text/times";
+import { FormDialog } from "../../ui/dialog";
+import { saveFile } from "../../ui/export";
+import { Select, textOf } from "../../ui/fields";
+import { Notice } from "../../ui/states";
+import { jsonLine, textLine } from "../model/formats";
+import type { Spec } from "../model/spec";
+import { linesOf, responses } from "../search/responses";
+
+const LINES_MAX = 100_000;
+const CHARACTERS_MAX = 200_000_000;
+
+interface Props {
+  spec: Spec;
+  /** The start of the range that the page shows. */
+  sinceMs: number | undefined;
+  onClose: () => void;
+}
+
+export function DownloadDialog({ spec, sinceMs, onClose }: Props) {
+  const [closing] = useState(() => new AbortController());
+  useEffect(() => () => closing.abort(), [closing]);
+  const [status, setStatus] = useState<{ tone: "info" | "warning"; text: string }>();
+
+  async function download(form: FormData) {
+    const isJson = textOf(form, "format") === "jsonl";
+    const since = sinceMs === undefined ? "" : iso(sinceMs);
+    const request = { ...spec, since, newestFirst: true, limit: BigInt(LINES_MAX) };
+    const texts: string[] = [];
+    let characters = 0;
+    let omission = "";
+    const waiting = ({ message }: { message: string }) =>
+      setStatus({ tone: "warning", text: message });
+    for await (const response of responses(search, request, closing.signal, waiting)) {
+      for (const line of linesOf(response)) {
+        const text = `${isJson ? jsonLine(line) : textLine(line)}\n`;
+        characters += text.length;
+        texts.push(text);
+      }
+      setStatus({ tone: "info", text: `Found ${counted(texts.length, "line")}…` });
+      const gaps = response.progress?.failures.length;
+      omission = gaps ? `${counted(gaps, "partition")} could not be searched.` : "";
+      if (response.progress?.limitReached || characters > CHARACTERS_MAX) {
+        omission += " There are older hits. To get all of them, use “Copy as command”.";
+        if (characters > CHARACTERS_MAX) break;
+      }
+    }
+    if (closing.signal.aborted) return undefined;
+    saveFile(`millstream-logs.${isJson ? "jsonl" : "txt"}`, texts.reverse());
+    const saved = `Downloaded ${counted(texts.length, "line")}.`;
+    if (!omission) return saved;
+    setStatus({ tone: "warning", text: `${saved} ${omission}` });
+    return undefined;
+  }
+
+  return (
+    <FormDialog title="Download the hits" action="Download" submit={download} onClose={onClose}>
+      <Select
+        label="Format"
+        name="format"
+        options={[
+          ["jsonl", "JSON lines, with keys, headers and offsets"],
+          ["text", "Text"],
+        ]}
+        hint={`The file has at most the newest ${count(LINES_MAX)} hits, sorted from old to new.`}
+      />
+      {status && <Notice tone={status.tone}>{status.text}</Notice>}
+    </FormDialog>
+  );
+}

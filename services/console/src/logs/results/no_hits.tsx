@@ -1,0 +1,73 @@
+/** What the page shows in place of lines. */
+
+import { CircleAlert, Inbox, Radio, SearchX } from "lucide-react";
+import type { Failure } from "../../api/failure";
+import type { Params } from "../../route";
+import { Button } from "../../ui/button";
+import { Empty, Skeleton } from "../../ui/states";
+import { ALL_TIME, type Spec } from "../model/spec";
+import type { RunningSearch } from "../search/use_search";
+
+interface Props {
+  spec: Spec;
+  search: RunningSearch;
+  onChange: (changes: Params) => void;
+}
+
+/** True if a search of all topics failed because the user can read none. */
+export function isWithoutTopics(failure: Failure | undefined): boolean {
+  return failure?.reason === "UNKNOWN_TOPIC" && failure.details.topic === "*";
+}
+
+export function NoHits({ spec, search, onChange }: Props) {
+  const { activity, failure } = search.hits;
+  if (activity === "searching") return <Skeleton rows={10} />;
+  if (activity === "live") {
+    return (
+      <Empty icon={Radio} title="Waiting for new lines">
+        <p>Lines that match appear here as they arrive.</p>
+      </Empty>
+    );
+  }
+  if (isWithoutTopics(failure)) {
+    return (
+      <Empty icon={Inbox} title="There are no logs yet">
+        <p>Send a first line from a terminal:</p>
+        <pre>echo hello | millstream produce greetings -b {location.host}</pre>
+        <p>
+          Python programs can log with <code>millstream.logging.MillstreamHandler</code>. For
+          example data, start a node with <code>millstream up --sample</code>.
+        </p>
+        <Button kind="primary" onClick={() => onChange({ live: "1", until: "" })}>
+          Wait for lines
+        </Button>
+      </Empty>
+    );
+  }
+  if (activity === "stopped") {
+    return (
+      <Empty
+        icon={CircleAlert}
+        title={failure ? "The search failed" : "The search was stopped before its first hit"}
+      >
+        <Button onClick={search.loadMore}>{failure ? "Try again" : "Continue"}</Button>
+      </Empty>
+    );
+  }
+  return (
+    <Empty
+      icon={SearchX}
+      title={spec.query ? "No lines match" : "There are no lines in this time range"}
+    >
+      <div className="actions">
+        {(spec.since || spec.until) && (
+          <Button onClick={() => onChange({ since: ALL_TIME, until: "" })}>Search all time</Button>
+        )}
+        {spec.topics.join() !== "*" && (
+          <Button onClick={() => onChange({ topics: "" })}>Search all topics</Button>
+        )}
+        {spec.query && <Button onClick={() => onChange({ q: "" })}>Clear the query</Button>}
+      </div>
+    </Empty>
+  );
+}

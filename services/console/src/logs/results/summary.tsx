@@ -1,0 +1,138 @@
+/** Says what was searched, how far the search has come, and what it could not search. */
+
+import type { SearchProgress } from "@millstream/v1/search_service_pb";
+import { Download, Link, Square, Terminal } from "lucide-react";
+import { useState } from "react";
+import { sentence } from "../../api/failure";
+import { absolute, hrefWith } from "../../route";
+import { escaped } from "../../text/escapes";
+import { bytes, count, counted, listed } from "../../text/numbers";
+import { dateTime, period as periodText, zone } from "../../text/times";
+import { Button } from "../../ui/button";
+import { copy } from "../../ui/export";
+import { Notice } from "../../ui/states";
+import { command, periodParams, type Spec } from "../model/spec";
+import type { RunningSearch } from "../search/use_search";
+import { DownloadDialog } from "./download_dialog";
+import { isWithoutTopics } from "./no_hits";
+
+interface Props {
+  spec: Spec;
+  isLive: boolean;
+  search: RunningSearch;
+}
+
+function fractionOf(progress: SearchProgress | undefined): number {
+  const done = Number(progress?.bytesSearched ?? 0);
+  return done && done / (done + Number(progress?.bytesRemaining));
+}
+
+function statement({ spec, isLive, search: { hits, counts, period } }: Props): string {
+  const { progress, lines, hasMore, activity } = hits;
+  const topics = spec.topics.join() === "*" ? "all topics" : listed(spec.topics, 3);
+  if (isLive && activity === "live") {
+    return `Following ${topics}. New lines appear at the top, with times in ${zone()}.`;
+  }
+  if (!progress) return activity === "searching" ? `Searching ${topics}…` : "Nothing was searched.";
+  const where = `${counted(progress.partitionsTotal, "partition")} of ${topics}`;
+  const when = period.fromMs === undefined ? "the oldest record" : "";
+  const range = `from ${when ? `${when} to ${dateTime(period.toMs)}` : periodText(period.fromMs ?? 0, period.toMs)} ${zone()}`;
+  const scanned = bytes(Math.max(hits.bytesSearched, Number(counts.progress?.bytesSearched ?? 0)));
+  const reached =
+    progress.reachedMs === undefined ? "" : ` It had reached ${dateTime(progress.reachedMs)}.`;
+  if (activity === "searching") return `Searching ${where} ${range}: ${scanned} so far…`;
+  if (activity === "stopped")
+    return `The search of ${where} was stopped after ${scanned}.${reached}`;
+  if (counts.activity === "counting")
+    return `Counting the hits in ${where} ${range}: ${scanned} so far…`;
+  const shown = hasMore ? ` The newest ${count(lines.length)} hits are loaded.` : "";
+  return `Searched ${where} ${range} (${scanned}).${shown}`;
+}
+
+export function Summary(props: Props) {
+  const { spec, isLive, search } = props;
+  const { hits, counts, period } = search;
+  const [isDownloading, setIsDownloading] = useState(false);
+  const running =
+    hits.activity === "searching" ? hits : counts.activity === "counting" ? counts : undefined;
+  // A relative range would show other lines by the time that someone follows the link.
+  const pinned =
+    isLive || period.fromMs === undefined ? {} : periodParams(period.fromMs, period.toMs);
+  return (
+    <header className="summary">
+      <p>
+        {hits.activity === "live" && <span className="dot ok pulse" aria-hidden />}
+        {escaped(statement(props))}
+      </p>
+      <div className="actions">
+        {running && !isLive && (
+          <Button icon={Square} onClick={search.stop}>
+            Stop
+          </Button>
+        )}
+        <Button
+          kind="quiet"
+          icon={Link}
+          label="Copy link"
+          onClick={() => copy(absolute(hrefWith(pinned)), "the link")}
+        />
+        <Button
+          kind="quiet"
+          icon={Terminal}
+          label="Copy as command"
+          onClick={() => copy(command(spec, isLive, new URL(location.href)), "the command")}
+        />
+        <Button
+          kind="quiet"
+          icon={Download}
+          label="Download"
+          disabled={!hits.lines.length}
+          onClick={() => setIsDownloading(true)}
+        />
+      </div>
+      {running && (
+        <progress aria-label="Progress of the search" value={fractionOf(running.progress)} />
+      )}
+      {isDownloading && (
+        <DownloadDialog
+          spec={spec}
+          sinceMs={period.fromMs}
+          onClose={() => setIsDownloading(false)}
+        />
+      )}
+    </header>
+  );
+}
+
+export function Problems({ search }: { search: RunningSearch }) {
+  const { hits, counts } = search;
+  const source = hits.failure ? hits : counts;
+  const gaps = hits.gaps.length ? hits.gaps : counts.gaps;
+  const isEmpty = !hits.lines.length && hits.activity !== "searching";
+  const hints = (isEmpty ? hits.progress?.hints : hits.progress?.negatedHints) ?? [];
+  const message = escaped(source.failure?.message ?? "");
+  return (
+    <>
+      {source.failure && source.activity === "stopped" && !isWithoutTopics(source.failure) && (
+        <Notice tone="bad">{message}</Notice>
+      )}
+      {source.failure && source.activity !== "stopped" && (
+        <Notice tone="warning">{message} The search will continue where it stopped.</Notice>
+      )}
+      {gaps[0] && (
+        <Notice tone="warning">
+          <strong>
+            Lines may be missing from{" "}
+            {listed([...new Set(gaps.map((gap) => `${gap.topic}:${gap.partition}`))])}.
+          </strong>{" "}
+          {sentence(gaps[0].message)}
+        </Notice>
+      )}
+      {hints.map((hint) => (
+        <Notice key={hint} tone="info">
+          {escaped(sentence(hint))}
+        </Notice>
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,178 @@
+/** The lines of a search: pages of stored lines, and the new lines of a live tail. */
+
+import type { SearchFailure, SearchProgress } from "@millstream/v1/search_service_pb";
+import { type Failure, failureOf } from "../../api/failure";
+import { Store } from "../../store";
+import type { Line } from "../model/line";
+import type { Spec } from "../model/spec";
+import { linesOf, type Request, responses, type Search } from "./responses";
+
+export const PAGE_LINES = 200;
+export const LIVE_LINES_MAX = 2_000;
+const LIVE_BYTES_MAX = 32 << 20;
+const REFRESH_MS = 200;
+
+export interface FeedState {
+  /** Newest first. */
+  lines: readonly Line[];
+  activity: "searching" | "live" | "idle" | "stopped";
+  /** True if older hits may exist. */
+  hasMore: boolean;
+  progress?: SearchProgress;
+  /** The bytes that all pages together have scanned. */
+  bytesSearched: number;
+  /** The partitions whose hits may be missing. */
+  gaps: readonly SearchFailure[];
+  /** Why the search waits, or why it has ended if it is not active. */
+  failure?: Failure;
+}
+
+export class Feed {
+  readonly state = new Store<FeedState>({
+    lines: [],
+    activity: "searching",
+    hasMore: true,
+    bytesSearched: 0,
+    gaps: [],
+  });
+  /** Called with the new lines of a live tail. */
+  onLive: (lines: readonly Line[]) => void = () => {};
+  readonly #call: Search;
+  readonly #request: Request;
+  #running?: AbortController;
+  #cursor: Uint8Array = new Uint8Array();
+  /** The newest timestamp of the lines that a live tail has dropped since the cursor was valid. */
+  #droppedMs?: number;
+  #arrived: Line[] = [];
+  #refresh?: ReturnType<typeof setTimeout>;
+
+  constructor(call: Search, spec: Spec) {
+    this.#call = call;
+    this.#request = { ...spec, newestFirst: true, highlight: true, limit: BigInt(PAGE_LINES) };
+  }
+
+  /** Loads the first page. With `follow`, new lines are added until `stop` is called. */
+  start(follow: boolean): Promise<void> {
+    return this.#run({ ...this.#request, follow });
+  }
+
+  async loadMore(): Promise<void> {
+    const { hasMore, progress } = this.state.get();
+    if (this.#running || !hasMore) return;
+    if (this.#droppedMs === undefined) return this.#run({ ...this.#request, cursor: this.#cursor });
+    // The cursor would skip the dropped lines, so a new search begins at the newest of them.
+    const since =
+      progress?.sinceMs === undefined ? "" : new Date(Number(progress.sinceMs)).toISOString();
+    return this.#run({
+      ...this.#request,
+      since,
+      until: new Date(this.#droppedMs + 1).toISOString(),
+    });
+  }
+
+  stop(): void {
+    if (!this.#running) return;
+    this.#running.abort();
+    this.#running = undefined;
+    this.#showArrived();
+    this.#update({
+      activity: this.state.get().activity === "live" ? "idle" : "stopped",
+      failure: undefined,
+    });
+  }
+
+  async #run(request: Request): Promise<void> {
+    this.#running = new AbortController();
+    const { signal } = this.#running;
+    const before = this.state.get();
+    const known = new Set(before.lines.map((line) => line.id));
+    this.#update({ activity: "searching", failure: undefined });
+    try {
+      for await (const response of responses(this.#call, request, signal, (failure) =>
+        this.#update({ failure }),
+      )) {
+        const { progress, cursor } = response;
+        const { gaps, lines, activity, failure } = this.state.get();
+        const reported = progress?.failures ?? [];
+        if (progress?.following) {
+          this.#arrive(linesOf(response));
+          // A tail reports a permanent failure once, and any other for as long as it lasts.
+          const current = merged(
+            gaps.filter((gap) => gap.permanent),
+            reported,
+          );
+          if (activity !== "live" || failure || gaps.length || current.length) {
+            this.#update({ activity: "live", gaps: current, failure: undefined });
+          }
+          continue;
+        }
+        this.#cursor = cursor;
+        this.#droppedMs = undefined;
+        const added = linesOf(response).filter((line) => !known.has(line.id));
+        this.#update({
+          lines: added.length ? [...lines, ...added] : lines,
+          hasMore: Boolean(progress?.limitReached) || !isComplete(progress),
+          progress,
+          bytesSearched: before.bytesSearched + Number(progress?.bytesSearched ?? 0),
+          gaps: merged(before.gaps, reported),
+          failure: undefined,
+        });
+      }
+      if (signal.aborted) return;
+      this.#running = undefined;
+      this.#update({ activity: "idle", hasMore: Boolean(this.state.get().progress?.limitReached) });
+    } catch (error) {
+      this.#running = undefined;
+      this.#update({ activity: "stopped", failure: failureOf(error) });
+    }
+  }
+
+  /** New lines are shown in batches, so that the work of rendering does not grow with their rate. */
+  #arrive(lines: Line[]): void {
+    if (!lines.length) return;
+    this.#arrived.push(...lines);
+    this.#refresh ??= setTimeout(() => this.#showArrived(), REFRESH_MS);
+  }
+
+  #showArrived(): void {
+    clearTimeout(this.#refresh);
+    this.#refresh = undefined;
+    if (!this.#arrived.length) return;
+    const arrived = this.#arrived.reverse();
+    this.#arrived = [];
+    const lines = arrived.concat(this.state.get().lines);
+    let bytes = 0;
+    const firstDropped = lines.findIndex((line, index) => {
+      bytes += line.value?.length ?? 0;
+      return index >= LIVE_LINES_MAX || bytes > LIVE_BYTES_MAX;
+    });
+    for (const line of firstDropped > 0 ? lines.splice(firstDropped) : []) {
+      // A sender's clock may be far off, and a Date cannot hold every timestamp.
+      this.#droppedMs = Math.max(this.#droppedMs ?? 0, Math.min(line.timestampMs, DATE_MS_MAX));
+    }
+    this.#update({ lines, hasMore: this.state.get().hasMore || this.#droppedMs !== undefined });
+    this.onLive(arrived);
+  }
+
+  #update(changes: Partial<FeedState>): void {
+    this.state.set({ ...this.state.get(), ...changes });
+  }
+}
+
+const DATE_MS_MAX = Date.UTC(9999, 0);
+
+function isComplete(progress: SearchProgress | undefined): boolean {
+  return (
+    !!progress && progress.partitionsDone + progress.failures.length >= progress.partitionsTotal
+  );
+}
+
+function merged(
+  old: readonly SearchFailure[],
+  reported: readonly SearchFailure[],
+): SearchFailure[] {
+  const entries = [...old, ...reported].map(
+    (gap) => [`${gap.topic}:${gap.partition}:${gap.permanent}`, gap] as const,
+  );
+  return [...new Map(entries).values()];
+}

@@ -1,0 +1,57 @@
+/** Runs the search of the page, and starts it again when its description changes. */
+
+import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
+import { search } from "../../api/clients";
+import { useStore } from "../../store";
+import type { Spec } from "../model/spec";
+import { Counter } from "./counter";
+import { Feed } from "./feed";
+import { findOldest } from "./reading";
+
+function onVisibilityChange(listener: () => void): () => void {
+  document.addEventListener("visibilitychange", listener);
+  return () => document.removeEventListener("visibilitychange", listener);
+}
+
+export function useSearch(spec: Spec, wantsLive: boolean) {
+  // Without TLS, a browser opens only six connections to a broker for all of its tabs together.
+  const isLive = useSyncExternalStore(onVisibilityChange, () => wantsLive && !document.hidden);
+  const [repeats, setRepeats] = useState(0);
+  // A pause keeps the lines, but going live starts at the present.
+  const [starts, setStarts] = useState({ isLive, count: 0 });
+  if (starts.isLive !== isLive) setStarts({ isLive, count: starts.count + Number(isLive) });
+  const id = JSON.stringify([spec, repeats, starts.count]);
+
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the id includes the spec.
+  const { feed, counter } = useMemo(() => {
+    const feed = new Feed(search, spec);
+    return { feed, counter: new Counter(search, findOldest, spec, feed) };
+  }, [id]);
+
+  const startsLive = useRef(isLive);
+  startsLive.current = isLive;
+  useEffect(() => {
+    void feed.start(startsLive.current);
+    return () => {
+      feed.stop();
+      counter.stop();
+    };
+  }, [feed, counter]);
+  useEffect(() => (isLive ? () => feed.stop() : undefined), [feed, isLive]);
+
+  const hits = useStore(feed.state);
+  return {
+    id,
+    hits,
+    counts: useStore(counter.state),
+    period: counter.period(hits.progress),
+    loadMore: () => void feed.loadMore(),
+    repeat: () => setRepeats(repeats + 1),
+    stop() {
+      feed.stop();
+      counter.stop();
+    },
+  };
+}
+
+export type RunningSearch = ReturnType<typeof useSearch>;

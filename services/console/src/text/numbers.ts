@@ -1,0 +1,90 @@
+/** Formats counts, sizes, rates and durations. */
+
+const WHOLE = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const SIGNIFICANT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+const COMPACT = new Intl.NumberFormat("en-US", {
+  notation: "compact",
+  maximumSignificantDigits: 3,
+});
+const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+/** Stands for a value that is not known. */
+export const UNKNOWN = "–";
+
+type Quantity = number | bigint | undefined;
+
+export function count(value: Quantity): string {
+  return value === undefined ? UNKNOWN : WHOLE.format(value);
+}
+
+export function compact(value: number): string {
+  return COMPACT.format(value);
+}
+
+/** Returns, for example, `1 topic` or `1,200 topics`. */
+export function counted(value: number | bigint, noun: string): string {
+  return `${count(value)} ${noun}${Number(value) === 1 ? "" : "s"}`;
+}
+
+function rounded(value: number): string {
+  return value >= 100 ? WHOLE.format(value) : SIGNIFICANT.format(Math.round(value * 10) / 10);
+}
+
+export function bytes(value: Quantity): string {
+  if (value === undefined) return UNKNOWN;
+  let scaled = Number(value);
+  let unit = 0;
+  for (; scaled >= 1000 && unit < BYTE_UNITS.length - 1; unit++) scaled /= 1024;
+  return `${unit ? rounded(scaled) : count(scaled)} ${BYTE_UNITS[unit]}`;
+}
+
+export function rate(perSecond: number | undefined): string {
+  if (perSecond === undefined) return UNKNOWN;
+  return perSecond > 0 && perSecond < 0.05 ? "<0.1/s" : `${rounded(perSecond)}/s`;
+}
+
+export function byteRate(perSecond: number | undefined): string {
+  return perSecond === undefined ? UNKNOWN : `${bytes(perSecond)}/s`;
+}
+
+export function duration(value: Quantity): string {
+  if (value === undefined) return UNKNOWN;
+  const ms = Number(value);
+  if (ms === 0) return "0 s";
+  if (ms < 1000) return `${count(ms)} ms`;
+  if (ms < 10_000) return `${rounded(ms / 1000)} s`;
+  let rest = Math.round(ms / 1000);
+  const parts: string[] = [];
+  for (const [unit, seconds] of [
+    ["d", 86_400],
+    ["h", 3_600],
+    ["min", 60],
+    ["s", 1],
+  ] as const) {
+    const whole = Math.floor(rest / seconds);
+    rest %= seconds;
+    if (whole || parts.length) parts.push(whole ? `${count(whole)} ${unit}` : "");
+  }
+  return parts.slice(0, 2).join(" ").trim();
+}
+
+/** Joins names as in a sentence: `a, b and 3 more`. */
+export function listed(names: readonly (string | number)[], limit = 5): string {
+  const shown =
+    names.length > limit ? [...names.slice(0, limit), `${names.length - limit} more`] : names;
+  return shown.length < 2 ? shown.join("") : `${shown.slice(0, -1).join(", ")} and ${shown.at(-1)}`;
+}
+
+/** Returns, for example, `0–3, 7` for the numbers 0, 1, 2, 3 and 7. */
+export function ranges(numbers: readonly number[]): string {
+  const runs: [number, number][] = [];
+  for (const number of numbers.toSorted((a, b) => a - b)) {
+    const last = runs.at(-1);
+    if (last?.[1] === number - 1) last[1] = number;
+    else runs.push([number, number]);
+  }
+  return runs.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
+}
+
+export function sum<T>(items: readonly T[], value: (item: T) => Quantity): number {
+  return items.reduce((total, item) => total + Number(value(item) ?? 0), 0);
+}

@@ -1,0 +1,32 @@
+import { metadata, visible } from "../../api/clients";
+import { useLag } from "../../api/queries";
+import { href, navigate } from "../../route";
+import { escaped } from "../../text/escapes";
+import { bytes, counted, listed } from "../../text/numbers";
+import { FormDialog } from "../../ui/dialog";
+import { Notice } from "../../ui/states";
+import type { TopicDialogProps } from "./props";
+
+export function DeleteDialog({ topic, usage, onClose }: TopicDialogProps) {
+  const readers = useLag(topic.name).data?.groups.map((group) => escaped(group.groupId)) ?? [];
+  async function remove() {
+    await visible(metadata.deleteTopic({ topicId: topic.topicId }));
+    navigate(href("topics"));
+    return `Deleted the topic ${topic.name}.`;
+  }
+  return (
+    <FormDialog
+      title={`Delete ${topic.name}`}
+      action="Delete the topic"
+      confirm={topic.name}
+      submit={remove}
+      onClose={onClose}
+    >
+      <p>
+        This deletes the topic and its {counted(usage.recordCount, "record")} (
+        {bytes(usage.sizeBytes)}), and cannot be undone.
+      </p>
+      {readers.length > 0 && <Notice tone="warning">It is read by {listed(readers)}.</Notice>}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,9 @@
+import type { Topic } from "@millstream/v1/metadata_service_pb";
+import type { TopicUsage } from "@millstream/v1/monitoring_service_pb";
+
+/** The properties of the dialogs that change an existing topic. */
+export interface TopicDialogProps {
+  topic: Topic;
+  usage: TopicUsage;
+  onClose: () => void;
+}

@@ -1,0 +1,113 @@
+/** Deletes the records at the beginning of a topic's partitions. */
+
+import type { Topic } from "@millstream/v1/metadata_service_pb";
+import { useQuery } from "@tanstack/react-query";
+import { useState } from "react";
+import { broker } from "../../api/clients";
+import { checkResults } from "../../api/failure";
+import { count, counted, sum } from "../../text/numbers";
+import { inputTime, zone } from "../../text/times";
+import { FormDialog } from "../../ui/dialog";
+import { Choice, Input } from "../../ui/fields";
+import { Loaded, Notice } from "../../ui/states";
+import type { TopicDialogProps } from "./props";
+
+const DAY_MS = 86_400_000;
+
+/** Returns for each partition its offsets, and the first offset to keep. */
+async function plan(
+  { topicId, partitions }: Topic,
+  beforeMs: number | undefined,
+  signal: AbortSignal,
+) {
+  async function offsets(
+    kind: { case: "earliest" | "latest"; value: true } | { case: "timestampMs"; value: bigint },
+  ) {
+    const queries = partitions.map(({ partition }) => ({ topicId, partition, position: { kind } }));
+    const { answers } = await broker.listOffsets({ queries }, { signal });
+    checkResults(answers);
+    return answers.map((answer) => answer.offset);
+  }
+  // The ends are read first, so that a record that arrives during the lookups is kept.
+  const ends = await offsets({ case: "latest", value: true });
+  const starts = await offsets({ case: "earliest", value: true });
+  const firstKept =
+    beforeMs === undefined ? ends : await offsets({ case: "timestampMs", value: BigInt(beforeMs) });
+  return partitions.map(({ partition }, index) => {
+    const [start = 0n, end = 0n] = [starts[index], ends[index]];
+    return { partition, start, end, beforeOffset: firstKept[index] ?? end };
+  });
+}
+
+export function TrimDialog({ topic, onClose }: TopicDialogProps) {
+  const [scope, setScope] = useState<"old" | "all">("old");
+  const [time, setTime] = useState(() => inputTime(Date.now() - DAY_MS));
+  const beforeMs = scope === "old" ? Date.parse(time) : undefined;
+  const isComplete = beforeMs === undefined || beforeMs >= 0;
+  const preview = useQuery({
+    queryKey: ["trim", topic.name, scope, time],
+    queryFn: ({ signal }) => plan(topic, beforeMs, signal),
+    enabled: isComplete,
+    refetchInterval: false,
+    refetchOnWindowFocus: false,
+    gcTime: 0,
+  });
+  const trimmed = preview.data?.filter((one) => one.beforeOffset > one.start) ?? [];
+  const deleted = sum(trimmed, (one) => one.beforeOffset - one.start);
+
+  async function trim() {
+    const deletions = trimmed.map(({ partition, beforeOffset }) => ({
+      topic: topic.name,
+      partition,
+      beforeOffset,
+    }));
+    checkResults((await broker.deleteRecords({ deletions })).results);
+    return `Deleted ${counted(deleted, "record")} from ${topic.name}.`;
+  }
+
+  return (
+    <FormDialog
+      title={`Trim ${topic.name}`}
+      action="Delete the records"
+      confirm={topic.name}
+      disabled={!deleted}
+      submit={trim}
+      onClose={onClose}
+    >
+      <Choice
+        label="Records to delete"
+        options={{ old: "Old records", all: "All records" }}
+        value={scope}
+        onChange={setScope}
+      />
+      {scope === "old" && (
+        <Input
+          label={`Delete the records before (${zone()})`}
+          type="datetime-local"
+          step={1}
+          required
+          value={time}
+          onChange={(event) => setTime(event.target.value)}
+        />
+      )}
+      {isComplete && (
+        <Loaded query={preview}>
+          {(partitions) =>
+            deleted ? (
+              <Notice tone="warning">
+                This deletes {count(deleted)} of{" "}
+                {counted(
+                  sum(partitions, (one) => one.end - one.start),
+                  "record",
+                )}
+                , and cannot be undone.
+              </Notice>
+            ) : (
+              <Notice tone="info">There are no such records.</Notice>
+            )
+          }
+        </Loaded>
+      )}
+    </FormDialog>
+  );
+}

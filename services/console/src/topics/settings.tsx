@@ -1,0 +1,152 @@
+/** The settings of a topic, with the origin of each value. */
+
+import { type ConfigEntry, ConfigSource } from "@millstream/v1/metadata_service_pb";
+import { useQuery } from "@tanstack/react-query";
+import { Pencil } from "lucide-react";
+import { useState } from "react";
+import { metadata, visible } from "../api/clients";
+import { bytes, duration } from "../text/numbers";
+import { Button } from "../ui/button";
+import { FormDialog } from "../ui/dialog";
+import { Input } from "../ui/fields";
+import { Card } from "../ui/layout";
+import { Loaded, Notice } from "../ui/states";
+import { type Column, FilterBox, Table, useFilter } from "../ui/table";
+
+const ORIGINS: Partial<Record<ConfigSource, string>> = {
+  [ConfigSource.TOPIC]: "This topic",
+  [ConfigSource.CLUSTER]: "Cluster",
+  [ConfigSource.DEFAULT]: "Default",
+};
+// The settings that decide which records are deleted, or can be lost.
+const DESTRUCTIVE = /retention|cleanup|compaction|unclean/;
+
+/** Returns the value in a readable unit, or an empty string. */
+function reading(key: string, value: string): string {
+  const format = key.endsWith(".ms") ? duration : key.endsWith("bytes") ? bytes : undefined;
+  if (!format || !/^(-1|[1-9]\d*)$/.test(value)) return "";
+  return value === "-1" || Number(value) > 2 ** 62 ? "no limit" : format(Number(value));
+}
+
+export function Settings({ name, mayChange }: { name: string; mayChange: boolean }) {
+  const [edited, setEdited] = useState<ConfigEntry>();
+  const matches = useFilter();
+  const query = useQuery({
+    queryKey: ["settings", name],
+    queryFn: ({ signal }) => metadata.describeConfigs({ topic: name }, { signal }),
+  });
+  const columns: Column<ConfigEntry>[] = [
+    {
+      title: "Setting",
+      sortKey: (entry) => entry.key,
+      cell: (entry) => (
+        <div className="described">
+          <code>{entry.key}</code>
+          <small className="minor">{entry.documentation}</small>
+        </div>
+      ),
+    },
+    {
+      title: "Value",
+      cell: (entry) => (
+        <div className="described">
+          <code>{entry.value}</code>
+          <small>{reading(entry.key, entry.value)}</small>
+        </div>
+      ),
+    },
+    {
+      title: "Origin",
+      sortKey: (entry) => entry.source,
+      cell: ({ source }) => (
+        <span className={`badge ${source === ConfigSource.TOPIC ? "accent" : "neutral"}`}>
+          {ORIGINS[source]}
+        </span>
+      ),
+    },
+    {
+      title: "Change",
+      untitled: true,
+      numeric: true,
+      cell: (entry) =>
+        mayChange && (
+          <Button
+            kind="quiet"
+            icon={Pencil}
+            label={`Change ${entry.key}`}
+            onClick={() => setEdited(entry)}
+          />
+        ),
+    },
+  ];
+  return (
+    <Card title="Settings" aside={<FilterBox label="Filter by name" />}>
+      <Loaded query={query}>
+        {({ entries }) => (
+          <Table
+            name="settings"
+            columns={columns}
+            rows={entries.filter((entry) => matches(entry.key))}
+            rowKey={(entry) => entry.key}
+            sort="Origin"
+            empty="No setting matches the filter."
+          />
+        )}
+      </Loaded>
+      {edited && <SettingDialog topic={name} entry={edited} onClose={() => setEdited(undefined)} />}
+    </Card>
+  );
+}
+
+function SettingDialog({
+  topic,
+  entry,
+  onClose,
+}: {
+  topic: string;
+  entry: ConfigEntry;
+  onClose: () => void;
+}) {
+  const { key } = entry;
+  const [value, setValue] = useState(entry.value);
+  const [inherits, setInherits] = useState(false);
+  const isDestructive = DESTRUCTIVE.test(key);
+  async function save() {
+    await visible(
+      metadata.alterConfigs(
+        inherits ? { topic, unset: [key] } : { topic, set: { [key]: value.trim() } },
+      ),
+    );
+    return `Changed ${key} of ${topic}.`;
+  }
+  return (
+    <FormDialog
+      title={`Change ${key}`}
+      action="Save"
+      confirm={isDestructive ? topic : undefined}
+      submit={save}
+      onClose={onClose}
+    >
+      <p>{entry.documentation}</p>
+      <Input
+        label="Value"
+        hint={reading(key, value.trim())}
+        required
+        disabled={inherits}
+        value={value}
+        onChange={(event) => setValue(event.target.value)}
+      />
+      {entry.source === ConfigSource.TOPIC && (
+        <label className="check">
+          <input type="checkbox" checked={inherits} onChange={() => setInherits(!inherits)} />
+          Remove this topic’s value, and use the cluster’s
+        </label>
+      )}
+      {isDestructive && (
+        <Notice tone="warning">
+          This setting decides which records are kept. Deleted records cannot be restored.
+        </Notice>
+      )}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,158 @@
+/** One topic: its size and traffic, its partitions, its readers and its settings. */
+
+import type { TopicUsage } from "@millstream/v1/monitoring_service_pb";
+import { AclOperation } from "@millstream/v1/security_service_pb";
+import { useQuery } from "@tanstack/react-query";
+import { Plus, Scissors, ScrollText, SearchX, Send, Trash2 } from "lucide-react";
+import { useState } from "react";
+import { metadata, monitoring } from "../api/clients";
+import { failureOf } from "../api/failure";
+import { useMay, useMayOn } from "../api/permissions";
+import { useLag } from "../api/queries";
+import { LagTable, MissingCoordinators } from "../groups/lag";
+import { ALL_TIME } from "../logs/model/spec";
+import { href, useRoute } from "../route";
+import { byteRate, bytes, count, counted, rate } from "../text/numbers";
+import { Button } from "../ui/button";
+import { Card, Page, Stat, Stats, Tabs } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+import { DeleteDialog } from "./dialogs/delete_dialog";
+import { GrowDialog } from "./dialogs/grow_dialog";
+import { SendDialog } from "./dialogs/send_dialog";
+import { TrimDialog } from "./dialogs/trim_dialog";
+import { PartitionMap } from "./partition_map";
+import { Settings } from "./settings";
+import { MissingBrokers, TopicBadge } from "./status";
+
+const PARENT = { page: "topics", title: "Topics" };
+const ACTIONS = [
+  { title: "Send a record", icon: Send, needs: AclOperation.WRITE, Dialog: SendDialog },
+  { title: "Add partitions", icon: Plus, needs: AclOperation.ALTER, Dialog: GrowDialog },
+  { title: "Trim", icon: Scissors, needs: AclOperation.DELETE, Dialog: TrimDialog },
+  { title: "Delete", icon: Trash2, needs: AclOperation.DELETE, Dialog: DeleteDialog },
+];
+
+export function TopicPage({ name }: { name: string }) {
+  const may = useMayOn("topics", name);
+  const seesGroups = useMay("anyGroup")(AclOperation.DESCRIBE);
+  const seesSettings = may(AclOperation.DESCRIBE_CONFIGS);
+  const tab = useRoute().params.get("tab") === "settings" && seesSettings ? "settings" : "overview";
+  const [action, setAction] = useState<(typeof ACTIONS)[number]>();
+  const query = useQuery({
+    queryKey: ["topic", name],
+    async queryFn({ signal }) {
+      const [described, used] = await Promise.all([
+        metadata.describeTopics({ names: [name] }, { signal }),
+        monitoring.describeTopicUsage({ topics: [name], includePartitions: true }, { signal }),
+      ]);
+      const [topic, usage] = [described.topics[0], used.topics[0]];
+      if (!topic || !usage) throw new Error("the broker did not describe the topic");
+      return { topic, usage, missing: used.missingBrokerIds };
+    },
+  });
+  if (query.error && failureOf(query.error).reason === "UNKNOWN_TOPIC") {
+    return (
+      <Page title={name} parent={PARENT}>
+        <Empty icon={SearchX} title="There is no such topic">
+          <p>It may have been deleted.</p>
+        </Empty>
+      </Page>
+    );
+  }
+  const usage = query.data?.usage;
+  const actions = usage && (
+    <>
+      {may(AclOperation.READ) && (
+        <a
+          className="button primary"
+          href={href("logs", "", {
+            topics: name,
+            since: usage.traffic?.recordsInPerS ? "" : ALL_TIME,
+          })}
+        >
+          <ScrollText aria-hidden />
+          Show records
+        </a>
+      )}
+      {ACTIONS.filter(({ needs }) => may(needs) && !usage.internal).map((one) => (
+        <Button key={one.title} icon={one.icon} onClick={() => setAction(one)}>
+          {one.title}
+        </Button>
+      ))}
+    </>
+  );
+  return (
+    <Page
+      title={name}
+      parent={PARENT}
+      badge={usage && <TopicBadge topic={usage} />}
+      actions={actions}
+    >
+      <Loaded query={query}>
+        {({ topic, usage, missing }) => (
+          <>
+            {seesSettings && (
+              <Tabs titles={{ overview: "Overview", settings: "Settings" }} current={tab} />
+            )}
+            {tab === "settings" ? (
+              <Settings name={name} mayChange={may(AclOperation.ALTER_CONFIGS)} />
+            ) : (
+              <>
+                <MissingBrokers ids={missing} />
+                <Figures usage={usage} />
+                <PartitionMap topic={topic} usage={usage} />
+                {seesGroups && <Readers name={name} />}
+              </>
+            )}
+            {action && (
+              <action.Dialog topic={topic} usage={usage} onClose={() => setAction(undefined)} />
+            )}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Figures({ usage }: { usage: TopicUsage }) {
+  const { traffic } = usage;
+  return (
+    <Stats>
+      <Stat
+        name="Records"
+        value={count(usage.recordCount)}
+        note={`in ${counted(usage.partitionCount, "partition")}`}
+      />
+      <Stat
+        name="Size"
+        value={bytes(usage.sizeBytes)}
+        note={`${bytes(usage.diskBytes)} with all replicas`}
+      />
+      <Stat
+        name="Records in"
+        value={rate(traffic?.recordsInPerS)}
+        note={byteRate(traffic?.bytesInPerS)}
+      />
+      <Stat name="Bytes out" value={byteRate(traffic?.bytesOutPerS)} note="to consumers" />
+    </Stats>
+  );
+}
+
+function Readers({ name }: { name: string }) {
+  return (
+    <Card title="Groups that read this topic">
+      <Loaded query={useLag(name)}>
+        {(lag) => (
+          <>
+            <MissingCoordinators lag={lag} />
+            <LagTable
+              groups={lag.groups}
+              intervalMs={lag.historyIntervalMs}
+              empty="No consumer group reads this topic."
+            />
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}

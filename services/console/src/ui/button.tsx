@@ -1,0 +1,31 @@
+import type { LucideIcon } from "lucide-react";
+import type { ComponentProps } from "react";
+
+interface Props extends ComponentProps<"button"> {
+  icon?: LucideIcon;
+  kind?: "plain" | "primary" | "danger" | "quiet";
+  /** The name of a button that shows only its icon. */
+  label?: string;
+}
+
+export function Button({
+  icon: Icon,
+  kind = "plain",
+  label,
+  className = "",
+  children,
+  ...rest
+}: Props) {
+  return (
+    <button
+      type="button"
+      className={`button ${kind} ${children ? "" : "square"} ${className}`}
+      aria-label={label}
+      title={label}
+      {...rest}
+    >
+      {Icon && <Icon aria-hidden />}
+      {children}
+    </button>
+  );
+}
