@@ -31,8 +31,12 @@ proto: setup ## Generate the Python code for the protos
 	@tools/generators/protos $(BIN) .
 
 .PHONY: sdks
-sdks: proto ## Generate every SDK's code for the protos
+sdks: proto ## Generate every SDK's code for the protos, and build the console with it
 	@tools/checks/sdks $(BIN) generate
+
+.PHONY: console
+console: ## Build the web console from services/console
+	@$(MAKE) --silent --directory services/console generate
 
 .PHONY: kafka-messages
 kafka-messages: setup ## Generate the readers and writers of Kafka's messages
@@ -47,7 +51,7 @@ fmt: setup ## Format the code and apply the linter's automatic fixes
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
 .PHONY: check
-check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, manifests, dashboards, tidy
+check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, console, manifests, dashboards, tidy
 	@tools/checks/run $(BIN)
 
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
@@ -93,6 +97,10 @@ reference: setup ## Generate the reference pages in docs/ from the code
 picture: setup ## Record docs/search.svg, the README's picture of a terminal
 	@$(BIN)/python -m tools.generators.picture
 
+.PHONY: screenshots
+screenshots: setup ## Take the manual's screenshots of the console, or all of them into a folder: FOLDER
+	@$(BIN)/python -m tools.generators.screenshots
+
 .PHONY: dashboards
 dashboards: setup ## Generate the Grafana dashboards from code
 	@$(BIN)/python deploy/grafana/generate.py deploy/grafana
@@ -122,6 +130,10 @@ bench-small: setup ## Compare the cost of small requests with an earlier version
 .PHONY: bench-search
 bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS
 	@$(BIN)/python -m tools.benchmarks.search
+
+.PHONY: bench-console
+bench-console: setup ## Measure the console's size, its first picture in a large cluster, and a fast live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
+	@$(BIN)/python -m tools.benchmarks.console
 
 .PHONY: bench-security
 bench-security: setup ## Measure the cost of ACLs and quotas, the latency beside a client that exceeds its quota, and memory before a login: ONLY RECORDS REPEAT SECONDS
