@@ -30,7 +30,7 @@ export function preciseClock(ms: number): string {
 }
 
 export function dateTime(ms: number | bigint): string {
-  return `${day(ms)} ${clock(ms)}`;
+  return format(ms, () => `${day(ms)} ${clock(ms)}`);
 }
 
 export function period(fromMs: number, toMs: number): string {

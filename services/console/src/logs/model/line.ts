@@ -23,6 +23,7 @@ export interface Place {
 const PAIR = /(?<![\w.-])([\w.-]+)=(?:"([^"]*)"|(\S*))/g;
 const LONG_NUMBER = /[:,[]\s*-?[\d.]{16}/;
 const DEPTH_MAX = 16;
+const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
 const ALIASES: Record<string, string[]> = schema.aliases;
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
@@ -45,7 +46,10 @@ function keepDigits(_: string, value: unknown, context?: { source?: string }): u
 function parseJson(text: string): object | undefined {
   if (!/^\s*[{[]/.test(text)) return undefined;
   try {
-    return JSON.parse(text, LONG_NUMBER.test(text) ? keepDigits : undefined);
+    const json = JSON.parse(text, LONG_NUMBER.test(text) ? keepDigits : undefined);
+    // A value that is nested too deeply to be written again is treated as text.
+    if (text.length > SHALLOW_LENGTH_MAX) JSON.stringify(json);
+    return json;
   } catch {
     return undefined;
   }

@@ -1,0 +1,69 @@
+import { expect, test } from "vitest";
+import { Buckets } from "../src/logs/model/buckets";
+import { hexDump, jsonLine } from "../src/logs/model/formats";
+import { parsePlace } from "../src/logs/model/line";
+import { lineOf, utf8 } from "./records";
+
+test("core fields are found under the names that other senders use", () => {
+  const line = lineOf('{"event": "paid", "log": {"level": "warn"}, "extra": {"trace_id": "t"}}', {
+    "service.name": "shop",
+  });
+  expect([line.message, line.level, line.source]).toEqual(["paid", "WARNING", "shop"]);
+  expect(line.trace).toEqual({ name: "trace_id", value: "t" });
+});
+
+test("a line of plain text is its own message, and its pairs are its fields", () => {
+  const line = lineOf('level=fatal msg="disk full" {');
+  expect([line.message, line.levelClass, line.source]).toEqual([line.text, "error", "logs"]);
+  expect(line.fields.map(({ name, value }) => [name, value])).toEqual([
+    ["level", "fatal"],
+    ["msg", "disk full"],
+  ]);
+});
+
+test("nested fields get the names that a query uses", () => {
+  const { fields } = lineOf(
+    '{"http": {"status": 500}, "tags": ["a", "b"], "none": null, "empty": {}}',
+  );
+  expect(fields.map(({ name, value }) => `${name}=${value}`)).toEqual([
+    "http.status=500",
+    "tags=a",
+    "tags=b",
+    "none=undefined",
+    "empty={}",
+  ]);
+});
+
+test("a deeply nested value does not overflow the stack", () => {
+  const line = lineOf(`{"a": ${"[".repeat(20_000)}${"]".repeat(20_000)}}`);
+  expect(line.message + line.extras.length).toBeTruthy();
+  expect(JSON.parse(jsonLine(line)).offset).toBe(7);
+});
+
+test("a download keeps a value that is not valid UTF-8", () => {
+  expect(JSON.parse(jsonLine(lineOf(new Uint8Array([255, 0]))))).toMatchObject({
+    valueBase64: "/wA=",
+    key: null,
+  });
+  expect(JSON.parse(jsonLine(lineOf('{"a":\n1}'))).value).toEqual({ a: 1 });
+});
+
+test("a hex dump shows offsets, bytes and printable characters", () => {
+  expect(hexDump(utf8("0123456789abcdef\x1bx")).split("\n")[1]).toMatch(/^00000010 {2}1b 78 +\.x$/);
+});
+
+test("a place is parsed from its id, and anything else is ignored", () => {
+  expect(parsePlace("logs.shop:2:15")).toEqual({ topic: "logs.shop", partition: 2, offset: 15n });
+  expect(parsePlace("logs.shop:2:")).toBeUndefined();
+});
+
+test("a histogram that slides forgets only its oldest buckets", () => {
+  const start = new Date(2026, 0, 5).getTime();
+  const buckets = new Buckets(start, start + 60_000);
+  buckets.add(start, "error", 2);
+  buckets.add(start + 30_000, "info", 3);
+  buckets.add(start + 1e12, "info", 1);
+  expect(buckets.picture().total).toBe(6);
+  buckets.slideTo(start + 70_000);
+  expect(buckets.picture().series.map(({ name, total }) => [name, total])).toEqual([["info", 4]]);
+});
