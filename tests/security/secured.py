@@ -11,6 +11,7 @@ from millstream.v1 import (
     group_coordinator_service_pb2_grpc,
     metadata_service_pb2,
     metadata_service_pb2_grpc,
+    monitoring_service_pb2_grpc,
     search_service_pb2_grpc,
     security_service_pb2_grpc,
 )
@@ -55,6 +56,7 @@ class Client:
         self.broker = broker_service_pb2_grpc.BrokerServiceStub(self)
         self.metadata = metadata_service_pb2_grpc.MetadataServiceStub(self)
         self.groups = group_coordinator_service_pb2_grpc.GroupCoordinatorServiceStub(self)
+        self.monitoring = monitoring_service_pb2_grpc.MonitoringServiceStub(self)
         self.search = search_service_pb2_grpc.SearchServiceStub(self)
         self.security = security_service_pb2_grpc.SecurityServiceStub(self)
 

@@ -10,6 +10,7 @@ from millstream import Consumer
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream.v1 import monitoring_service_pb2 as monitoring
 from millstream.v1 import search_service_pb2 as search
 from millstream_protocol.errors import Reason
 from millstream_protocol.v1.partition_search_service_pb2 import SearchCursor
@@ -51,6 +52,25 @@ def join(client, **fields):
     responses = client.groups.Session(iter(requests.get, None))
     responses.add_callback(lambda: requests.put(None))
     return responses, next(one.assignment for one in responses if one.assignment.partitions)
+
+
+def test_usage_and_lag_leave_out_hidden_topics_and_groups(secured, client):
+    def lag_for(caller):
+        found = caller.groups.DescribeLag(groups.DescribeLagRequest(include_partitions=True))
+        return {one.group_id: one for one in found.groups}.get("team", groups.GroupLag()), found
+
+    def usage():
+        return client.monitoring.DescribeTopicUsage(monitoring.DescribeTopicUsageRequest())
+
+    until(lambda: "logs.open" in str(usage()))
+    assert_only_open(usage())
+    offsets = [groups.OffsetCommit(topic=name, offset=0) for name in TOPICS]
+    secured.admin.groups.ResetOffsets(groups.ResetOffsetsRequest(group_id="team", offsets=offsets))
+    until(lambda: lag_for(secured.admin)[0].history[-1:] == [2])
+    until(lambda: lag_for(client)[0].lag_records == 1 and lag_for(client)[0].history[-1:] == [1])
+    assert_only_open(lag_for(client)[1])
+    offsets = [groups.OffsetCommit(topic=name, offset=1) for name in TOPICS]
+    secured.admin.groups.ResetOffsets(groups.ResetOffsetsRequest(group_id="team", offsets=offsets))
 
 
 def test_listings_and_watches_leave_out_hidden_topics(secured, client):

@@ -1743,7 +1743,7 @@ type ResetOffsetsRequest struct {
 	To *Position `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	// Names of the topics that `to` applies to. Empty: all partitions in which the group has committed offsets.
 	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Return the results without changing any offset. This also works while the group has members.
+	// Return the results without changing any offset. This also works while the group has members, and is not audited.
 	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2730,7 +2730,7 @@ type PartitionLag struct {
 	CommittedOffset uint64 `protobuf:"varint,3,opt,name=committed_offset,json=committedOffset,proto3" json:"committed_offset,omitempty"`
 	// Time of the commit, milliseconds since 1970 UTC.
 	CommitTimestampMs int64 `protobuf:"varint,4,opt,name=commit_timestamp_ms,json=commitTimestampMs,proto3" json:"commit_timestamp_ms,omitempty"`
-	// The high watermark. Unset: the partition's leader has not responded.
+	// The last known high watermark. Unset: the partition's leader has not responded to this coordinator yet.
 	EndOffset *uint64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
 	// Number of records at or after the committed offset. Unset in the same case.
 	LagRecords *uint64 `protobuf:"varint,6,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`

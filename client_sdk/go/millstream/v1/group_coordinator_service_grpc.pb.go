@@ -70,7 +70,7 @@ type GroupCoordinatorServiceClient interface {
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
 	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-	// the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+	// the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
 	DescribeLag(ctx context.Context, in *DescribeLagRequest, opts ...grpc.CallOption) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
@@ -215,7 +215,7 @@ type GroupCoordinatorServiceServer interface {
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
 	// Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-	// the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+	// the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
 	DescribeLag(context.Context, *DescribeLagRequest) (*DescribeLagResponse, error)
 	// Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)

@@ -378,7 +378,8 @@ type DescribeTopicUsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topics, sorted by name.
 	Topics []*TopicUsage `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Ids of the brokers that are down or did not respond. The figures lack their replicas.
+	// Ids of the brokers that are down or did not respond. The figures lack their replicas. If the request names topics, this
+	// has only brokers with replicas of those topics.
 	MissingBrokerIds []uint32 `protobuf:"varint,2,rep,packed,name=missing_broker_ids,json=missingBrokerIds,proto3" json:"missing_broker_ids,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -798,7 +799,7 @@ type BrokerUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node id.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Why the broker did not respond. If this is set, the following fields are not.
+	// Why the figures are missing, such as `broker 3 is down`. If this is set, the following fields are not.
 	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
 	// Size of the file system of the log directory, bytes.
 	DiskTotalBytes uint64 `protobuf:"varint,3,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
@@ -806,7 +807,7 @@ type BrokerUsage struct {
 	DiskFreeBytes uint64 `protobuf:"varint,4,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// Bytes of all logs on the broker.
 	LogBytes uint64 `protobuf:"varint,5,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
-	// The average traffic of about the last half minute.
+	// The average traffic of about the last half minute, without that of `__consumer_offsets`.
 	Traffic *Traffic `protobuf:"bytes,6,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	// The traffic of the last 30 minutes, or since the broker started, oldest first.
 	History       []*TrafficSample `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`

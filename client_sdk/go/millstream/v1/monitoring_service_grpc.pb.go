@@ -31,7 +31,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-// not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+// not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+// topics that the request names.
 type MonitoringServiceClient interface {
 	// Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
 	// quorum has no leader.
@@ -85,7 +86,8 @@ func (c *monitoringServiceClient) DescribeBrokerUsage(ctx context.Context, in *D
 // for forward compatibility.
 //
 // Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-// not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+// not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+// topics that the request names.
 type MonitoringServiceServer interface {
 	// Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
 	// quorum has no leader.

@@ -7,16 +7,24 @@ from typing import Any, Self, Unpack
 from millstream._admin import cluster as _cluster
 from millstream._admin import groups as _groups
 from millstream._admin import log_dirs as _log_dirs
+from millstream._admin import monitoring as _monitoring
 from millstream._admin import offsets as _offsets
 from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
+from millstream._admin.monitoring_types import (
+    BrokerUsage,
+    ClusterHealth,
+    LagReport,
+    TopicUsageReport,
+)
 from millstream._admin.operation import Operation, RequestSession
 from millstream._admin.security_types import (
     AccessDecision,
     Acl,
     AclFilter,
     CallerInfo,
+    CallerPermissions,
     CreatedToken,
     QuotaEntity,
     TokenInfo,
@@ -247,6 +255,35 @@ class AsyncAdmin:
         """
         return await _log_dirs.describe_log_dirs(self._operation(), node_ids, topics)
 
+    async def describe_health(self) -> ClusterHealth:
+        """Return the problems of the cluster, by the rules of ``millstream cluster health``."""
+        return await _monitoring.describe_health(self._operation())
+
+    async def describe_topic_usage(
+        self, topics: Iterable[str] = (), *, include_partitions: bool = False
+    ) -> TopicUsageReport:
+        """Return the size and the traffic of the given topics, or of all topics.
+
+        The result names the brokers that did not respond. Raises UnknownTopicError.
+        """
+        return await _monitoring.describe_topic_usage(self._operation(), topics, include_partitions)
+
+    async def describe_broker_usage(self) -> list[BrokerUsage]:
+        """Return the disk and the recent traffic of every broker, sorted by id."""
+        return await _monitoring.describe_broker_usage(self._operation())
+
+    async def describe_lag(
+        self, group_ids: Iterable[str] = (), *, topic: str = "", include_partitions: bool = False
+    ) -> LagReport:
+        """Return the lag of the given groups, or of all groups. Unknown groups are omitted.
+
+        Pass ``topic`` to get only the groups that use this topic, and only their lag in it. The
+        result names the coordinators that did not respond.
+        """
+        return await _monitoring.describe_lag(
+            self._operation(), group_ids, topic, include_partitions
+        )
+
     async def list_groups(self, states: Iterable[str] = ()) -> list[GroupListing]:
         """Return the consumer groups, sorted by id.
 
@@ -282,15 +319,22 @@ class AsyncAdmin:
         await _groups.alter_group_offsets(self._operation(), group_id, offsets)
 
     async def reset_group_offsets(
-        self, group_id: str, positions: Mapping[TopicPartition, OffsetSpec | int]
+        self,
+        group_id: str,
+        positions: Mapping[TopicPartition, OffsetSpec | int],
+        *,
+        validate_only: bool = False,
     ) -> dict[TopicPartition, int]:
         """Reset a group's committed offsets and return the new offsets.
 
         Each position is an offset or an ``OffsetSpec``, such as ``OffsetSpec.earliest()``. A
         timestamp after the last record resolves to the latest offset. Raises the same errors as
-        ``alter_group_offsets``.
+        ``alter_group_offsets``. With ``validate_only``, nothing changes, and the group may have
+        members.
         """
-        return await _groups.reset_group_offsets(self._operation(), group_id, positions)
+        return await _groups.reset_group_offsets(
+            self._operation(), group_id, positions, validate_only
+        )
 
     async def delete_group_offsets(
         self, group_id: str, partitions: Iterable[TopicPartition]
@@ -326,6 +370,15 @@ class AsyncAdmin:
     async def describe_caller(self) -> CallerInfo:
         """Return the principal that the cluster sees for this client. It needs no permission."""
         return await _security.describe_caller(self._operation())
+
+    async def describe_permissions(
+        self, *, topics: Iterable[str] = (), groups: Iterable[str] = ()
+    ) -> CallerPermissions:
+        """Return the operations that this client may perform. It needs no permission.
+
+        Pass up to 1,000 topics and 1,000 groups, which need not exist.
+        """
+        return await _security.describe_permissions(self._operation(), topics, groups)
 
     async def alter_user(self, name: str, *, password: str) -> bool:
         """Create a user or change the user's password. Return True if the user is new.

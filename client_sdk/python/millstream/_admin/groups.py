@@ -20,7 +20,7 @@ from millstream._errors.status import from_reason
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import metadata_service_pb2 as metadata
 
-_STATE_NAMES = {
+STATE_NAMES = {
     pb.GROUP_STATE_EMPTY: "empty",
     pb.GROUP_STATE_ASSIGNING: "assigning",
     pb.GROUP_STATE_RECONCILING: "reconciling",
@@ -34,7 +34,7 @@ _REASONS = {
     pb.ASSIGNMENT_REASON_TOPICS_CHANGED: "topics changed",
     pb.ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: "max.poll.interval.ms exceeded",
 }
-_STATES = {name: number for number, name in _STATE_NAMES.items()}
+_STATES = {name: number for number, name in STATE_NAMES.items()}
 
 
 async def list_groups(operation: Operation, states: Iterable[str]) -> list[GroupListing]:
@@ -53,7 +53,7 @@ async def list_groups(operation: Operation, states: Iterable[str]) -> list[Group
         )
         return [
             GroupListing(
-                group.group_id, _STATE_NAMES.get(group.state, ""), group.member_count, node.node_id
+                group.group_id, STATE_NAMES.get(group.state, ""), group.member_count, node.node_id
             )
             for group in response.groups
         ]
@@ -77,7 +77,7 @@ async def describe_groups(operation: Operation, group_ids: Iterable[str]) -> lis
         )
         return GroupDescription(
             response.group_id,
-            _STATE_NAMES.get(response.state, ""),
+            STATE_NAMES.get(response.state, ""),
             response.group_epoch,
             response.assignor,
             tuple(map(_member, response.members)),
@@ -164,7 +164,10 @@ async def list_group_offsets(
 
 
 async def alter_group_offsets(
-    operation: Operation, group_id: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
+    operation: Operation,
+    group_id: str,
+    offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
+    validate_only: bool = False,
 ) -> None:
     """Set committed offsets, forward or backward."""
     commits = []
@@ -181,9 +184,10 @@ async def alter_group_offsets(
         )
     if not commits:
         return
-    response = await operation.call_group(
-        group_id, methods.RESET_OFFSETS, pb.ResetOffsetsRequest(group_id=group_id, offsets=commits)
+    request = pb.ResetOffsetsRequest(
+        group_id=group_id, offsets=commits, validate_only=validate_only
     )
+    response = await operation.call_group(group_id, methods.RESET_OFFSETS, request)
     _raise_failed(response.results)
 
 
@@ -199,7 +203,10 @@ def _raise_failed(results: Sequence[pb.OffsetCommitResult]) -> None:
 
 
 async def reset_group_offsets(
-    operation: Operation, group_id: str, wanted: Mapping[TopicPartition, OffsetSpec | int]
+    operation: Operation,
+    group_id: str,
+    wanted: Mapping[TopicPartition, OffsetSpec | int],
+    validate_only: bool,
 ) -> dict[TopicPartition, int]:
     """Resolve each ``OffsetSpec`` to an offset, and then commit and return the offsets."""
     looked_up = {tp: spec for tp, spec in wanted.items() if isinstance(spec, OffsetSpec)}
@@ -213,7 +220,7 @@ async def reset_group_offsets(
                 f"the latest offset of {tp.topic}-{tp.partition} is unknown"
             )
         offsets[tp] = info.offset
-    await alter_group_offsets(operation, group_id, dict(offsets))
+    await alter_group_offsets(operation, group_id, dict(offsets), validate_only)
     return offsets
 
 

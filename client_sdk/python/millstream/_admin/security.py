@@ -11,6 +11,7 @@ from millstream._admin.security_types import (
     Acl,
     AclFilter,
     CallerInfo,
+    CallerPermissions,
     CreatedToken,
     QuotaEntity,
     TokenInfo,
@@ -46,6 +47,27 @@ async def describe_caller(operation: Operation) -> CallerInfo:
         found.authentication_mode,
         found.authorization_mode,
     )
+
+
+async def describe_permissions(
+    operation: Operation, topics: Iterable[str], groups: Iterable[str]
+) -> CallerPermissions:
+    """Return the operations that the client may perform."""
+    request = pb.DescribePermissionsRequest(topics=topics, groups=groups)
+    found = await operation.call(methods.DESCRIBE_PERMISSIONS, request)
+    return CallerPermissions(
+        _operations(found.cluster),
+        _operations(found.any_topic),
+        _operations(found.any_group),
+        dict(zip(request.topics, map(_operations, found.topics), strict=True)),
+        dict(zip(request.groups, map(_operations, found.groups), strict=True)),
+    )
+
+
+def _operations(permissions: pb.Permissions) -> frozenset[str]:
+    kind, prefix = _ENUMS["operation"]
+    known = (one for one in permissions.operations if one in kind.values())
+    return frozenset(kind.Name(one).removeprefix(prefix) for one in known)
 
 
 async def alter_user(operation: Operation, name: str, password: str) -> bool:

@@ -24,6 +24,21 @@ class CallerInfo:
 
 
 @dataclass(frozen=True, slots=True)
+class CallerPermissions:
+    """The operations that this client may perform, including implied ones such as "DESCRIBE".
+
+    ``any_topic`` and ``any_group`` have the operations that are allowed on at least one possible
+    name. ``topics`` and ``groups`` have those of each requested name.
+    """
+
+    cluster: frozenset[str]
+    any_topic: frozenset[str]
+    any_group: frozenset[str]
+    topics: Mapping[str, frozenset[str]]
+    groups: Mapping[str, frozenset[str]]
+
+
+@dataclass(frozen=True, slots=True)
 class UserInfo:
     """A user with a password. ``iterations`` has the PBKDF2 iterations of each SCRAM mechanism."""
 

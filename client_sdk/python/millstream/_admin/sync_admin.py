@@ -79,6 +79,11 @@ class Admin:
     list_partition_reassignments = blocking(AsyncAdmin.list_partition_reassignments)
     describe_log_dirs = blocking(AsyncAdmin.describe_log_dirs)
 
+    describe_health = blocking(AsyncAdmin.describe_health)
+    describe_topic_usage = blocking(AsyncAdmin.describe_topic_usage)
+    describe_broker_usage = blocking(AsyncAdmin.describe_broker_usage)
+    describe_lag = blocking(AsyncAdmin.describe_lag)
+
     list_groups = blocking(AsyncAdmin.list_groups)
     describe_groups = blocking(AsyncAdmin.describe_groups)
     delete_groups = blocking(AsyncAdmin.delete_groups)
@@ -91,6 +96,7 @@ class Admin:
     delete_records = blocking(AsyncAdmin.delete_records)
 
     describe_caller = blocking(AsyncAdmin.describe_caller)
+    describe_permissions = blocking(AsyncAdmin.describe_permissions)
     alter_user = blocking(AsyncAdmin.alter_user)
     delete_user = blocking(AsyncAdmin.delete_user)
     list_users = blocking(AsyncAdmin.list_users)

@@ -6,6 +6,7 @@ from typing import Generic, Protocol, TypeVar
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream.v1 import monitoring_service_pb2 as monitoring
 from millstream.v1 import security_service_pb2 as security
 
 
@@ -50,6 +51,10 @@ def _metadata(name: str) -> str:
 
 def _group(name: str) -> str:
     return f"/millstream.v1.GroupCoordinatorService/{name}"
+
+
+def _monitoring(name: str) -> str:
+    return f"/millstream.v1.MonitoringService/{name}"
 
 
 def _security(name: str) -> str:
@@ -156,10 +161,32 @@ LIST_GROUPS = Method(_group("ListGroups"), group.ListGroupsRequest, group.ListGr
 DESCRIBE_GROUP = Method(
     _group("DescribeGroup"), group.DescribeGroupRequest, group.DescribeGroupResponse
 )
+DESCRIBE_LAG = Method(_group("DescribeLag"), group.DescribeLagRequest, group.DescribeLagResponse)
 DELETE_GROUP = Method(_group("DeleteGroup"), group.DeleteGroupRequest, group.DeleteGroupResponse)
+
+DESCRIBE_HEALTH = Method(
+    _monitoring("DescribeHealth"),
+    monitoring.DescribeHealthRequest,
+    monitoring.DescribeHealthResponse,
+)
+DESCRIBE_TOPIC_USAGE = Method(
+    _monitoring("DescribeTopicUsage"),
+    monitoring.DescribeTopicUsageRequest,
+    monitoring.DescribeTopicUsageResponse,
+)
+DESCRIBE_BROKER_USAGE = Method(
+    _monitoring("DescribeBrokerUsage"),
+    monitoring.DescribeBrokerUsageRequest,
+    monitoring.DescribeBrokerUsageResponse,
+)
 
 DESCRIBE_CALLER = Method(
     _security("DescribeCaller"), security.DescribeCallerRequest, security.DescribeCallerResponse
+)
+DESCRIBE_PERMISSIONS = Method(
+    _security("DescribePermissions"),
+    security.DescribePermissionsRequest,
+    security.DescribePermissionsResponse,
 )
 LIST_USERS = Method(_security("ListUsers"), security.ListUsersRequest, security.ListUsersResponse)
 LIST_TOKENS = Method(

@@ -869,7 +869,7 @@ class ResetOffsetsRequest(_message.Message):
     group_id: _builtins.str
     """Id of the group."""
     validate_only: _builtins.bool
-    """Return the results without changing any offset. This also works while the group has members."""
+    """Return the results without changing any offset. This also works while the group has members, and is not audited."""
     @_builtins.property
     def offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommit]:
         """The new offsets."""
@@ -1385,7 +1385,7 @@ class PartitionLag(_message.Message):
     commit_timestamp_ms: _builtins.int
     """Time of the commit, milliseconds since 1970 UTC."""
     end_offset: _builtins.int
-    """The high watermark. Unset: the partition's leader has not responded."""
+    """The last known high watermark. Unset: the partition's leader has not responded to this coordinator yet."""
     lag_records: _builtins.int
     """Number of records at or after the committed offset. Unset in the same case."""
     lag_ms: _builtins.int

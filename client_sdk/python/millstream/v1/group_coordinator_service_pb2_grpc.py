@@ -159,7 +159,7 @@ class GroupCoordinatorServiceServicer(object):
 
     def DescribeLag(self, request, context):
         """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-        the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+        the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

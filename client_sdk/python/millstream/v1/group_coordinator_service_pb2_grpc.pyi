@@ -70,7 +70,7 @@ class GroupCoordinatorServiceStub:
     """Describes a group. Fails with UNKNOWN_GROUP."""
     DescribeLag: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]
     """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-    the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+    the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
     """
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
@@ -117,7 +117,7 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     """Describes a group. Fails with UNKNOWN_GROUP."""
     DescribeLag: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeLagRequest, _group_coordinator_service_pb2.DescribeLagResponse]  # type: ignore[assignment]
     """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-    the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+    the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
     """
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
@@ -209,7 +209,7 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.DescribeLagResponse, _abc.Awaitable[_group_coordinator_service_pb2.DescribeLagResponse]]:
         """Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-        the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+        the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
         """
 
     @_abc_1.abstractmethod

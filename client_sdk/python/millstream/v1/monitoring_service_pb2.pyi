@@ -204,7 +204,9 @@ class DescribeTopicUsageResponse(_message.Message):
 
     @_builtins.property
     def missing_broker_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Ids of the brokers that are down or did not respond. The figures lack their replicas."""
+        """Ids of the brokers that are down or did not respond. The figures lack their replicas. If the request names topics, this
+        has only brokers with replicas of those topics.
+        """
 
     def __init__(
         self,
@@ -431,7 +433,7 @@ class BrokerUsage(_message.Message):
     node_id: _builtins.int
     """Node id."""
     failure: _builtins.str
-    """Why the broker did not respond. If this is set, the following fields are not."""
+    """Why the figures are missing, such as `broker 3 is down`. If this is set, the following fields are not."""
     disk_total_bytes: _builtins.int
     """Size of the file system of the log directory, bytes."""
     disk_free_bytes: _builtins.int
@@ -440,7 +442,7 @@ class BrokerUsage(_message.Message):
     """Bytes of all logs on the broker."""
     @_builtins.property
     def traffic(self) -> Global___Traffic:
-        """The average traffic of about the last half minute."""
+        """The average traffic of about the last half minute, without that of `__consumer_offsets`."""
 
     @_builtins.property
     def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrafficSample]:

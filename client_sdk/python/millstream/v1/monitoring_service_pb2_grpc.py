@@ -27,7 +27,8 @@ if _version_not_supported:
 
 class MonitoringServiceStub(object):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     def __init__(self, channel):
@@ -55,7 +56,8 @@ class MonitoringServiceStub(object):
 
 class MonitoringServiceServicer(object):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     def DescribeHealth(self, request, context):
@@ -108,7 +110,8 @@ def add_MonitoringServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class MonitoringService(object):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     @staticmethod

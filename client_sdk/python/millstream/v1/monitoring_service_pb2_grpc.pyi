@@ -28,7 +28,8 @@ GRPC_VERSION: str
 
 class MonitoringServiceStub:
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     @_typing.overload
@@ -47,7 +48,8 @@ class MonitoringServiceStub:
 @_typing.type_check_only
 class MonitoringServiceAsyncStub(MonitoringServiceStub):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -62,7 +64,8 @@ class MonitoringServiceAsyncStub(MonitoringServiceStub):
 
 class MonitoringServiceServicer(metaclass=_abc_1.ABCMeta):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
-    not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+    not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+    topics that the request names.
     """
 
     @_abc_1.abstractmethod

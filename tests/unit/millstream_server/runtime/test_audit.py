@@ -15,6 +15,7 @@ from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import security_service_pb2 as security
+from millstream.v1.group_coordinator_service_pb2 import ResetOffsetsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.services import PUBLIC_SERVICES, with_handlers
@@ -123,6 +124,11 @@ async def test_topics_are_named_and_dry_runs_marked(port: Port) -> None:
     (line,) = await port.lines("AlterConfigs", change)
     assert (line["topic"], line["dry_run"]) == ("orders", True)
     assert (line["configs"], line["configs_unset"]) == (["retention.ms=1"], ["segment.ms"])
+
+
+async def test_the_preview_of_a_reset_has_no_line(port: Port) -> None:
+    preview = ResetOffsetsRequest(group_id="g", validate_only=True)
+    assert await port.lines("ResetOffsets", preview) == []
 
 
 async def test_partitions_are_named_with_what_was_refused(port: Port) -> None:

@@ -924,7 +924,7 @@ export type ResetOffsetsRequest = Message<"millstream.v1.ResetOffsetsRequest"> &
   topics: string[];
 
   /**
-   * Return the results without changing any offset. This also works while the group has members.
+   * Return the results without changing any offset. This also works while the group has members, and is not audited.
    *
    * @generated from field: bool validate_only = 5;
    */
@@ -1486,7 +1486,7 @@ export type PartitionLag = Message<"millstream.v1.PartitionLag"> & {
   commitTimestampMs: bigint;
 
   /**
-   * The high watermark. Unset: the partition's leader has not responded.
+   * The last known high watermark. Unset: the partition's leader has not responded to this coordinator yet.
    *
    * @generated from field: optional uint64 end_offset = 5;
    */
@@ -1770,7 +1770,7 @@ export const GroupCoordinatorService: GenService<{
   },
   /**
    * Describes the lag of many groups in one call. A coordinator that does not respond does not fail the call, but is reported in
-   * the response. With `millstream-direct`, describes only the groups in the shards that this coordinator owns.
+   * the response. Every broker and coordinator describes the groups of the whole cluster, even with `millstream-direct`.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.DescribeLag
    */

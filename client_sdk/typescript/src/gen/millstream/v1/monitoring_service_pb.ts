@@ -183,7 +183,8 @@ export type DescribeTopicUsageResponse = Message<"millstream.v1.DescribeTopicUsa
   topics: TopicUsage[];
 
   /**
-   * Ids of the brokers that are down or did not respond. The figures lack their replicas.
+   * Ids of the brokers that are down or did not respond. The figures lack their replicas. If the request names topics, this
+   * has only brokers with replicas of those topics.
    *
    * @generated from field: repeated uint32 missing_broker_ids = 2;
    */
@@ -422,7 +423,7 @@ export type BrokerUsage = Message<"millstream.v1.BrokerUsage"> & {
   nodeId: number;
 
   /**
-   * Why the broker did not respond. If this is set, the following fields are not.
+   * Why the figures are missing, such as `broker 3 is down`. If this is set, the following fields are not.
    *
    * @generated from field: string failure = 2;
    */
@@ -450,7 +451,7 @@ export type BrokerUsage = Message<"millstream.v1.BrokerUsage"> & {
   logBytes: bigint;
 
   /**
-   * The average traffic of about the last half minute.
+   * The average traffic of about the last half minute, without that of `__consumer_offsets`.
    *
    * @generated from field: millstream.v1.Traffic traffic = 6;
    */
@@ -542,7 +543,8 @@ export const HealthStatusSchema: GenEnum<HealthStatus> = /*@__PURE__*/
 
 /**
  * Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
- * not respond does not fail the call, but is reported in the response. The data may be up to a second old.
+ * not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
+ * topics that the request names.
  *
  * @generated from service millstream.v1.MonitoringService
  */

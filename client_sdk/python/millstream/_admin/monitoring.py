@@ -1,0 +1,148 @@
+"""Admin operations that describe health, usage and lag. Any broker responds for the cluster."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from millstream._admin.groups import STATE_NAMES
+from millstream._admin.monitoring_types import (
+    BrokerUsage,
+    ClusterHealth,
+    GroupLag,
+    HealthFinding,
+    LagReport,
+    PartitionLag,
+    PartitionUsage,
+    ReplicaUsage,
+    TopicUsage,
+    TopicUsageReport,
+    Traffic,
+    TrafficSample,
+)
+from millstream._admin.operation import Operation
+from millstream._client import methods
+from millstream.v1 import group_coordinator_service_pb2 as group_pb
+from millstream.v1 import monitoring_service_pb2 as pb
+
+_STATUS_NAMES = {
+    pb.HEALTH_STATUS_OK: "OK",
+    pb.HEALTH_STATUS_WARNING: "WARNING",
+    pb.HEALTH_STATUS_CRITICAL: "CRITICAL",
+}
+
+
+async def describe_health(operation: Operation) -> ClusterHealth:
+    """Return the problems of the cluster."""
+    response = await operation.call(methods.DESCRIBE_HEALTH, pb.DescribeHealthRequest())
+    return ClusterHealth(
+        _STATUS_NAMES.get(response.status, "UNKNOWN"),
+        tuple(
+            HealthFinding(_STATUS_NAMES.get(one.status, "UNKNOWN"), one.text, tuple(one.node_ids))
+            for one in response.findings
+        ),
+        response.topic_count,
+        response.partition_count,
+    )
+
+
+async def describe_topic_usage(
+    operation: Operation, topics: Iterable[str], include_partitions: bool
+) -> TopicUsageReport:
+    """Return the size and the traffic of the given topics, or of all topics."""
+    request = pb.DescribeTopicUsageRequest(topics=topics, include_partitions=include_partitions)
+    response = await operation.call(methods.DESCRIBE_TOPIC_USAGE, request)
+    return TopicUsageReport(tuple(map(_topic, response.topics)), tuple(response.missing_broker_ids))
+
+
+async def describe_broker_usage(operation: Operation) -> list[BrokerUsage]:
+    """Return the disk and the traffic of every broker."""
+    response = await operation.call(methods.DESCRIBE_BROKER_USAGE, pb.DescribeBrokerUsageRequest())
+    return [
+        BrokerUsage(
+            broker.node_id,
+            broker.failure,
+            broker.disk_total_bytes,
+            broker.disk_free_bytes,
+            broker.log_bytes,
+            _traffic(broker.traffic),
+            tuple(TrafficSample(one.timestamp_ms, _traffic(one.traffic)) for one in broker.history),
+        )
+        for broker in response.brokers
+    ]
+
+
+async def describe_lag(
+    operation: Operation, group_ids: Iterable[str], topic: str, include_partitions: bool
+) -> LagReport:
+    """Return the lag of the given groups, or of all groups."""
+    request = group_pb.DescribeLagRequest(
+        group_ids=group_ids, topic=topic, include_partitions=include_partitions
+    )
+    response = await operation.call(methods.DESCRIBE_LAG, request)
+    return LagReport(
+        tuple(map(_group, response.groups)), response.history_interval_ms, tuple(response.failures)
+    )
+
+
+def _topic(topic: pb.TopicUsage) -> TopicUsage:
+    return TopicUsage(
+        topic.name,
+        topic.internal,
+        topic.partition_count,
+        topic.replication_factor,
+        topic.offline_partition_count,
+        topic.under_replicated_partition_count,
+        topic.size_bytes,
+        topic.disk_bytes,
+        topic.record_count,
+        _traffic(topic.traffic),
+        tuple(map(_partition, topic.partitions)),
+    )
+
+
+def _partition(partition: pb.PartitionUsage) -> PartitionUsage:
+    return PartitionUsage(
+        partition.partition,
+        _optional(partition, "log_start_offset"),
+        _optional(partition, "high_watermark"),
+        tuple(
+            ReplicaUsage(
+                one.node_id,
+                _optional(one, "size_bytes"),
+                _optional(one, "lag_records"),
+                _optional(one, "lag_ms"),
+            )
+            for one in partition.replicas
+        ),
+    )
+
+
+def _traffic(traffic: pb.Traffic) -> Traffic:
+    return Traffic(traffic.records_in_per_s, traffic.bytes_in_per_s, traffic.bytes_out_per_s)
+
+
+def _group(group: group_pb.GroupLag) -> GroupLag:
+    return GroupLag(
+        group.group_id,
+        STATE_NAMES.get(group.state, ""),
+        group.member_count,
+        tuple(group.topics),
+        _optional(group, "lag_records"),
+        _optional(group, "lag_ms"),
+        tuple(group.history),
+        tuple(
+            PartitionLag(
+                one.topic,
+                one.partition,
+                one.committed_offset,
+                one.commit_timestamp_ms,
+                _optional(one, "end_offset"),
+                _optional(one, "lag_records"),
+                _optional(one, "lag_ms"),
+            )
+            for one in group.partitions
+        ),
+    )
+
+
+def _optional(message: Any, field: str) -> int | None:
+    return getattr(message, field) if message.HasField(field) else None

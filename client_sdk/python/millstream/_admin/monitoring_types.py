@@ -1,0 +1,144 @@
+"""The immutable results of the admin methods that describe health, usage and lag."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class HealthFinding:
+    """A problem of the cluster. ``node_ids`` is empty if the problem is not that of a node."""
+
+    status: str
+    text: str
+    node_ids: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterHealth:
+    """The health of a cluster. ``status`` is "OK", "WARNING" or "CRITICAL"."""
+
+    status: str
+    findings: tuple[HealthFinding, ...]
+    topic_count: int
+    partition_count: int
+
+
+@dataclass(frozen=True, slots=True)
+class Traffic:
+    """Rates of clients' traffic, without replication and searches."""
+
+    records_in_per_s: float
+    bytes_in_per_s: float
+    bytes_out_per_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaUsage:
+    """The size of a replica, and its lag behind the leader. Unknown values are None."""
+
+    node_id: int
+    size_bytes: int | None
+    lag_records: int | None
+    lag_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionUsage:
+    """The logs of a partition. The offsets are None if no leader has responded."""
+
+    partition: int
+    log_start_offset: int | None
+    high_watermark: int | None
+    replicas: tuple[ReplicaUsage, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TopicUsage:
+    """The size of a topic, and its traffic during about the last half minute.
+
+    ``size_bytes`` counts one replica of each partition, and ``disk_bytes`` counts all replicas.
+    ``record_count`` is a number of offsets, so a compacted topic has fewer records.
+    """
+
+    name: str
+    internal: bool
+    partition_count: int
+    replication_factor: int
+    offline_partition_count: int
+    under_replicated_partition_count: int
+    size_bytes: int
+    disk_bytes: int
+    record_count: int
+    traffic: Traffic
+    partitions: tuple[PartitionUsage, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TopicUsageReport:
+    """Topics, sorted by name. Their figures lack the replicas on ``missing_broker_ids``."""
+
+    topics: tuple[TopicUsage, ...]
+    missing_broker_ids: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TrafficSample:
+    """The traffic of a broker during the five seconds before ``timestamp_ms``."""
+
+    timestamp_ms: int
+    traffic: Traffic
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerUsage:
+    """The disk and the traffic of a broker. ``history`` covers 30 minutes, oldest first.
+
+    If the broker did not respond, ``failure`` says why, and the figures are zero.
+    """
+
+    node_id: int
+    failure: str
+    disk_total_bytes: int
+    disk_free_bytes: int
+    log_bytes: int
+    traffic: Traffic
+    history: tuple[TrafficSample, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PartitionLag:
+    """The lag of a group in one partition. The last three values are None if they are unknown."""
+
+    topic: str
+    partition: int
+    committed_offset: int
+    commit_timestamp_ms: int
+    end_offset: int | None
+    lag_records: int | None
+    lag_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class GroupLag:
+    """The lag of a group: the sum of its partitions in records, and their maximum in time.
+
+    Both are None if the lag of no partition is known. ``history`` has the values of
+    ``lag_records`` during the last ten minutes, oldest first.
+    """
+
+    group_id: str
+    state: str
+    member_count: int
+    topics: tuple[str, ...]
+    lag_records: int | None
+    lag_ms: int | None
+    history: tuple[int, ...]
+    partitions: tuple[PartitionLag, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LagReport:
+    """Groups, sorted by id. ``failures`` names each coordinator whose groups are missing."""
+
+    groups: tuple[GroupLag, ...]
+    history_interval_ms: int
+    failures: tuple[str, ...]
