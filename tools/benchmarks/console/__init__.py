@@ -1,0 +1,1 @@
+"""``make bench-console``: measures the web console in a real browser."""
