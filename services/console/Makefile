@@ -3,14 +3,11 @@ BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 BUILT := ../millstream_server/runtime/web/console_files
 
-.PHONY: install generate watch fmt check test
+.PHONY: install generate fmt check test
 install: $(INSTALLED)
 
 generate: $(INSTALLED)
 	@$(BIN)/vite build --logLevel warn
-
-watch: $(INSTALLED)
-	@$(BIN)/vite build --watch
 
 fmt: $(INSTALLED)
 	@$(BIN)/biome check --write

@@ -1,0 +1,1 @@
+"""Takes screenshots of the web console."""
