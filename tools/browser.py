@@ -17,7 +17,8 @@ _FLAGS = (
 @contextmanager
 def chromium(*flags: str) -> Iterator[Browser]:
     """Yield a browser that can reach only this machine. Raises FileNotFoundError."""
-    program = shutil.which("chromium")
+    # The headless shell needs much less processor time, because it has no user interface.
+    program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
         raise FileNotFoundError("chromium is not installed")
     with sync_playwright() as playwright:

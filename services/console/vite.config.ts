@@ -4,7 +4,6 @@ import { defineConfig } from "vite";
 const path = (relative: string) => fileURLToPath(new URL(relative, import.meta.url));
 
 export default defineConfig({
-  // Relative addresses let a proxy serve the console below any path.
   base: "./",
   resolve: {
     alias: { "@millstream/v1": path("../../client_sdk/typescript/src/gen/millstream/v1") },

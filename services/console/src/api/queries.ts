@@ -1,9 +1,10 @@
 /** The reads that several pages share. Each is repeated while a visible page uses it. */
 
-import { QueryCache, QueryClient, useQuery } from "@tanstack/react-query";
+import { QueryCache, QueryClient, type UseQueryResult, useQuery } from "@tanstack/react-query";
+import { useRef } from "react";
 import { coordinator, metadata, monitoring, security } from "./clients";
 import { authorization } from "./credentials";
-import { failureOf } from "./failure";
+import { type Failure, failureOf } from "./failure";
 
 const REFRESH_MS = 3_000;
 const CALLER_REFRESH_MS = 5_000;
@@ -28,6 +29,18 @@ export const queryClient: QueryClient = new QueryClient({
 
 // One user must not see the cached data of another.
 authorization.subscribe(() => void queryClient.resetQueries());
+
+/** Why a query has failed. Unlike the query's own error, it stays set during the next attempt, so
+ * that the page does not flicker. */
+export function useFailure({
+  error,
+  isPending,
+  errorUpdateCount,
+}: UseQueryResult): Failure | undefined {
+  const last = useRef(error);
+  if (!isPending || !errorUpdateCount) last.current = error;
+  return last.current ? failureOf(last.current) : undefined;
+}
 
 /** The identity and the general permissions of the user. This call also tests the connection. */
 export function useCaller() {

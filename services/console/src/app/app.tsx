@@ -4,8 +4,7 @@ import { AclOperation } from "@millstream/v1/security_service_pb";
 import { WifiOff } from "lucide-react";
 import { useState } from "react";
 import { authorization } from "../api/credentials";
-import { failureOf } from "../api/failure";
-import { useCaller } from "../api/queries";
+import { useCaller, useFailure } from "../api/queries";
 import { useStore } from "../store";
 import { Empty } from "../ui/states";
 import { Shell } from "./shell";
@@ -18,9 +17,10 @@ export function App() {
 }
 
 function Session({ hasCredentials }: { hasCredentials: boolean }) {
-  const { data, error } = useCaller();
+  const caller = useCaller();
+  const { data } = caller;
   const [wantsSignIn, setWantsSignIn] = useState(false);
-  const failure = error && failureOf(error);
+  const failure = useFailure(caller);
 
   if (failure?.reason === "UNAUTHENTICATED") {
     return <SignIn reason={hasCredentials ? failure.message : undefined} />;

@@ -6,8 +6,8 @@ import { useQuery } from "@tanstack/react-query";
 import { RotateCcw, SearchX, Trash2 } from "lucide-react";
 import { useMemo, useState } from "react";
 import { coordinator } from "../api/clients";
-import { failureOf } from "../api/failure";
 import { useMayOn } from "../api/permissions";
+import { useFailure } from "../api/queries";
 import { href, navigate } from "../route";
 import { compact, count, counted, duration, rate, UNKNOWN } from "../text/numbers";
 import { Button } from "../ui/button";
@@ -35,7 +35,7 @@ export function GroupPage({ name }: { name: string }) {
       return { group, lags, lag: lags.groups[0] };
     },
   });
-  if (query.error && failureOf(query.error).reason === "UNKNOWN_GROUP") {
+  if (useFailure(query)?.reason === "UNKNOWN_GROUP") {
     return (
       <Page title={name} parent={PARENT}>
         <Empty icon={SearchX} title="There is no such group">

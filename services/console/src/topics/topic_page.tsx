@@ -6,9 +6,8 @@ import { useQuery } from "@tanstack/react-query";
 import { Plus, Scissors, ScrollText, SearchX, Send, Trash2 } from "lucide-react";
 import { useState } from "react";
 import { metadata, monitoring } from "../api/clients";
-import { failureOf } from "../api/failure";
 import { useMay, useMayOn } from "../api/permissions";
-import { useLag } from "../api/queries";
+import { useFailure, useLag } from "../api/queries";
 import { LagTable, MissingCoordinators } from "../groups/lag";
 import { ALL_TIME } from "../logs/model/spec";
 import { href, useRoute } from "../route";
@@ -50,7 +49,7 @@ export function TopicPage({ name }: { name: string }) {
       return { topic, usage, missing: used.missingBrokerIds };
     },
   });
-  if (query.error && failureOf(query.error).reason === "UNKNOWN_TOPIC") {
+  if (useFailure(query)?.reason === "UNKNOWN_TOPIC") {
     return (
       <Page title={name} parent={PARENT}>
         <Empty icon={SearchX} title="There is no such topic">

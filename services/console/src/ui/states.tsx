@@ -3,7 +3,7 @@
 import type { UseQueryResult } from "@tanstack/react-query";
 import { CircleAlert, Info, type LucideIcon, TriangleAlert } from "lucide-react";
 import type { ReactNode } from "react";
-import { failureOf } from "../api/failure";
+import { useFailure } from "../api/queries";
 import { escaped } from "../text/escapes";
 import { clock } from "../text/times";
 
@@ -41,8 +41,8 @@ export function Skeleton({ rows = 4 }: { rows?: number }) {
 
 /** Renders the data of a query. After a failed refresh, the old data stays, with a warning. */
 export function Loaded<T>(props: { query: UseQueryResult<T>; children: (data: T) => ReactNode }) {
-  const { data, error, dataUpdatedAt } = props.query;
-  const failure = error && failureOf(error);
+  const { data, dataUpdatedAt } = props.query;
+  const failure = useFailure(props.query);
   if (data === undefined) {
     return failure ? <Notice tone="bad">{escaped(failure.message)}</Notice> : <Skeleton />;
   }
