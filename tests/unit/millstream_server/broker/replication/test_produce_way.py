@@ -1,5 +1,7 @@
 """docs/extending.md lists the source files that a real produce request runs through."""
 
+import asyncio
+import gc
 import re
 import sys
 import threading
@@ -13,10 +15,15 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
+from tests.fakes.held_timers import HELD_S
 from tests.fakes.waiting import until
 
 ROOT = Path(__file__).resolve().parents[5]
 SERVICES = f"{ROOT}/services/millstream_server/"
+ASYNCIO = str(Path(asyncio.__file__).parent)
+# The test needs the timers of these files. The first sends the high watermark to the follower, and
+# the others retry if the follower connects before the leader is ready.
+NEEDED_TIMERS = ("/pending_progress.py", "/leader_link.py", "/followed_partition.py")
 
 
 class Crossed:
@@ -44,6 +51,24 @@ class Crossed:
             threading.setprofile(None)
 
 
+def hold_background_timers(patch: pytest.MonkeyPatch) -> None:
+    """Keep the brokers' periodic timers from firing, however long the test takes. Their tasks still
+    run, so the trace includes any task that a request wakes."""
+    loop = asyncio.get_running_loop()
+    call_at = loop.call_at
+
+    def schedule(when: float, *arguments: Any, **options: Any) -> asyncio.TimerHandle:
+        caller = sys._getframe(1)
+        while caller.f_code.co_filename.startswith(ASYNCIO) and caller.f_back:
+            caller = caller.f_back
+        file = caller.f_code.co_filename
+        if file.startswith(SERVICES) and not file.endswith(NEEDED_TIMERS):
+            when += HELD_S
+        return call_at(when, *arguments, **options)
+
+    patch.setattr(loop, "call_at", schedule)
+
+
 def documented() -> list[list[str]]:
     """The files of each step."""
     page = (ROOT / "docs/extending.md").read_text(encoding="utf-8")
@@ -61,7 +86,9 @@ async def test_a_produce_request_goes_the_way_that_the_manual_tells(
     metadata: FakeMetadata, tmp_path: Path
 ) -> None:
     crossed = Crossed()
-    with crossed.watching():
+    gc.collect()  # Finalizing the coroutines of earlier tests would run their files.
+    with crossed.watching(), pytest.MonkeyPatch.context() as patch:
+        hold_background_timers(patch)
         nodes = [BrokerNode(metadata, tmp_path / str(n), node_id=n) for n in (1, 2)]
         for node in nodes:
             await node.start(epoch=node.node_id)
@@ -75,9 +102,9 @@ async def test_a_produce_request_goes_the_way_that_the_manual_tells(
             assert (await call.read()).results[0].durability == pb.DURABILITY_REPLICATED_DISK
             await until(lambda: nodes[1].replica("logs").state.high_watermark == sequence + 1)  # noqa: B023
         crossed.noting = False
-        call.cancel()
-        for node in reversed(nodes):
-            await node.stop()
+    call.cancel()
+    for node in reversed(nodes):
+        await node.stop()
     steps = documented()
     named = [file for step in steps for file in step]
     assert len(named) == len(set(named))
