@@ -125,7 +125,10 @@ def test_an_otlp_exporter_is_asked_to_retry(secured, limit):
 def test_a_throttled_producer_names_the_quota_in_its_errors(secured, limit, monkeypatch):
     monkeypatch.setattr(produce_stream, "_QUOTA_NOTICE_S", 0.05)
     options = {"bootstrap_servers": secured.addresses, "token": secured.token("slowed")}
-    options |= {"request_timeout_ms": 1500, "delivery_timeout_ms": 1500, "max_block_ms": 1000}
+    # The first sends must succeed within these limits, and the wait for buffer memory must fail
+    # well before the delivery timeout frees the buffer.
+    options |= {"request_timeout_ms": 10_000, "delivery_timeout_ms": 10_000, "max_block_ms": 5000}
+    secured.create_topic("slowed")
     cause = "User:slowed has exceeded the quota producer_byte_rate=1 "
     with Producer(buffer_memory=16_384, batch_size=16_384, **options) as producer:
         producer.send_and_wait("slowed", b"before")
@@ -134,7 +137,7 @@ def test_a_throttled_producer_names_the_quota_in_its_errors(secured, limit, monk
         receipt = producer.send("slowed", VALUE)
         with pytest.raises(BufferFullError, match=cause):
             [producer.send("slowed", VALUE) for _ in range(3)]
-        error = receipt.exception(20)
+        error = receipt.exception(60)
         assert isinstance(error, TimedOutError)
         assert cause in error.message
         assert error.details["quota"] == "producer_byte_rate"

@@ -20,6 +20,8 @@ from tests.fakes.waiting import until
 from tests.security.stranger_traffic import GREETING, headers
 
 LOGIN = (("authorization", "valid"),)
+# Tests wait for this lifetime to expire, but a login on a busy machine must also fit into it.
+LIFETIME_S = 4
 TOO_MANY = "too many connections have not logged in"
 PREFLIGHT = b"OPTIONS / HTTP/1.1\r\nhost: a\r\naccess-control-request-headers: %b\r\n\r\n"
 
@@ -100,7 +102,7 @@ async def mirrors(call, message=bytes(100)):
 
 
 async def test_a_stranger_is_closed_after_its_lifetime_and_its_client_reconnects(port, monkeypatch):
-    monkeypatch.setattr(strangers, "_LIFETIME_S", 0.2)
+    monkeypatch.setattr(strangers, "_LIFETIME_S", LIFETIME_S)
     monkeypatch.setattr(strangers, "_GRACE_S", 0.5)
     await port.start()
     known, early = begin(await port.channel(), LOGIN), await port.channel()
@@ -115,14 +117,14 @@ async def test_a_stranger_is_closed_after_its_lifetime_and_its_client_reconnects
     http1.writer.write(b"POST / HTTP/1.1\r\n")
     assert await busy.goaway() == (ErrorCode.NO_ERROR, "")
     assert (await silent.reader.read(), await http1.reader.read()) == (b"", b"")
-    assert early.get_state() is grpc.ChannelConnectivity.IDLE
+    await until(lambda: early.get_state() is grpc.ChannelConnectivity.IDLE)
     assert await mirrors(begin(early, LOGIN))
     assert await mirrors(known)
     assert not port.refused
 
 
 async def test_a_login_that_outlasts_the_lifetime_still_gets_its_call(port, monkeypatch):
-    monkeypatch.setattr(strangers, "_LIFETIME_S", 0.2)
+    monkeypatch.setattr(strangers, "_LIFETIME_S", LIFETIME_S)
     monkeypatch.setattr("millstream.transport.server_connection._LAST_STREAMS_S", 0.0)
     await port.start()
     port.verified.clear()
