@@ -12,8 +12,8 @@ import pytest
 import yaml
 
 from millstream_server.local_cluster.plan import ClusterPlan
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
+from millstream_server.runtime.network.ports import ReservedPorts
 from tests.programs import installed
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"

@@ -6,8 +6,8 @@ from pathlib import Path
 from millstream import Admin, Consumer, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster, NodePlan, plan_cluster
 from millstream_server.local_cluster.plan import port_count
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.supervisor import serve_command
+from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster.scraping import values
 
 PARTITIONS = 600

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.plan import NodePlan, plan_cluster, port_count
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
+from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
 from tests.cluster.replicated import (
     TOPIC,

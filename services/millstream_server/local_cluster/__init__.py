@@ -12,13 +12,13 @@
 
 from millstream_server.local_cluster.connection import CONNECTION_FILE, read_connection
 from millstream_server.local_cluster.plan import ClusterPlan, NodePlan, plan_cluster
-from millstream_server.local_cluster.ports import PortsTakenError, ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
 from millstream_server.local_cluster.supervisor import (
     ClusterStartError,
     LocalCluster,
     UnknownNodeError,
 )
+from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 
 __all__ = [
     "CONNECTION_FILE",

@@ -18,9 +18,9 @@ from millstream_server.local_cluster.plan import (
     plan_cluster,
     port_count,
 )
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
 from millstream_server.local_cluster.readiness import is_ready
+from millstream_server.runtime.network.ports import ReservedPorts
 
 START_TIMEOUT_S = 60.0
 _READY_KEY = "ready.timeout.ms"

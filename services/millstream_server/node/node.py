@@ -126,11 +126,6 @@ class Node:
         """Port of the gRPC server; 0 before the start."""
         return self._server.port if self._server is not None else 0
 
-    @property
-    def kafka_port(self) -> int:
-        """The number of the Kafka port, or 0 if it is disabled or the node has not started."""
-        return self._kafka.port if self._kafka is not None else 0
-
     async def current_image(self) -> Image:
         """Return the metadata with every acknowledged change. Raises ServiceError."""
         assert self._view is not None

@@ -4,6 +4,7 @@ import logging
 import shutil
 import tempfile
 from collections.abc import Mapping
+from contextlib import ExitStack, suppress
 from datetime import timedelta
 from pathlib import Path
 from types import TracebackType
@@ -17,6 +18,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.addresses import join_address, split_address
+from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 from millstream_server.testing.moving_clock import MovingClock
 from millstream_server.testing.node_thread import NodeThread
 
@@ -100,6 +102,7 @@ class Cluster:
         self._clock = MovingClock()
         self._nodes: dict[int, NodeThread] = {}
         self._configs: dict[int, NodeConfig] = {}
+        self._reservations = ExitStack()
         try:
             self._start_all(brokers)
         except BaseException:
@@ -130,14 +133,22 @@ class Cluster:
                 "admin.listener": "",
             }
         )
+        addresses = {"listeners": self._reserve(config.listeners)}
+        if config.speaks_kafka:
+            addresses["kafka_listener"] = self._reserve(config.kafka_listener)
+        config = self._configs[node_id] = config.model_copy(update=addresses)
         node = self._nodes[node_id] = NodeThread(config, self._clock)
-        # A restarted node must listen on the same addresses.
-        addresses = {"listeners": f"127.0.0.1:{node.port}"}
-        if node.kafka_port:
-            host, _ = split_address(config.kafka_listener)
-            addresses["kafka_listener"] = join_address(host, node.kafka_port)
-        self._configs[node_id] = config.model_copy(update=addresses)
         return node
+
+    def _reserve(self, address: str) -> str:
+        """Reserve a port until the cluster is closed, so that its node can restart on it. Returns
+        the address, with a free port in place of 0."""
+        host, port = split_address(address)
+        ports = self._reservations.enter_context(ReservedPorts(host))
+        # The node reports a port that is in use, and names the setting to change.
+        with suppress(PortsTakenError):
+            port = ports.take(port)
+        return join_address(host, port)
 
     @property
     def bootstrap_servers(self) -> str:
@@ -212,6 +223,7 @@ class Cluster:
                 node.kill()
         for node in nodes.values():
             node.wait_cleaned_up()
+        self._reservations.close()
         if not self._keeps:
             shutil.rmtree(self._folder, ignore_errors=True)
         if not self._closed:

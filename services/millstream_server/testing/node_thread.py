@@ -28,16 +28,26 @@ class _Loop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         self._sockets = selectors.DefaultSelector()
+        # The selector does not know a listener between two calls of ``sock_accept``.
+        self._listeners: set[socket.socket] = set()
         self._is_cut = False
         super().__init__(self._sockets)
 
     def cut_off(self) -> None:
         """Shut down all connections and prevent new ones. The loop must have stopped."""
         self._is_cut = True
+        for listener in self._listeners:
+            with suppress(OSError):
+                listener.shutdown(socket.SHUT_RDWR)
         for key in tuple(self._sockets.get_map().values()):
             # The sockets are only shut down, because their owners close them.
             with suppress(OSError), socket.socket(fileno=os.dup(key.fd)) as connection:
                 connection.shutdown(socket.SHUT_RDWR)
+
+    async def sock_accept(self, sock: socket.socket) -> tuple[socket.socket, Any]:
+        """See ``asyncio.AbstractEventLoop``."""
+        self._listeners.add(sock)
+        return await super().sock_accept(sock)
 
     async def sock_connect(self, sock: socket.socket, address: Any) -> None:
         """See ``asyncio.AbstractEventLoop``."""
@@ -73,11 +83,6 @@ class NodeThread:
     def port(self) -> int:
         """The port of the node's gRPC server."""
         return self._node.port
-
-    @property
-    def kafka_port(self) -> int:
-        """The port of the node's Kafka listener, or 0 if it has none."""
-        return self._node.kafka_port
 
     def wait_ready(self) -> None:
         """Wait until the node is ready."""

@@ -24,8 +24,8 @@ from millstream_raft.transport import (
     PeerQueue,
     RaftServicer,
 )
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.metadata.servicer import RAFT_SERVICE
+from millstream_server.runtime.network.ports import ReservedPorts
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
 from tests.fakes.waiting import until

@@ -8,8 +8,8 @@ from typing import Any
 from uuid import uuid4
 
 from millstream_server.local_cluster.plan import NodePlan, plan_cluster, port_count
-from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
+from millstream_server.runtime.network.ports import ReservedPorts
 from tools.campaigns.faults.links import LOOPBACK, LinkProxies
 
 

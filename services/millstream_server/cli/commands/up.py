@@ -250,8 +250,8 @@ def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list
 
 def _with_fixed_port(listener: str) -> str:
     """Replace port 0 with a free port, because the address is printed."""
-    from millstream_server.local_cluster.ports import ReservedPorts
     from millstream_server.runtime.network.addresses import join_address, split_address
+    from millstream_server.runtime.network.ports import ReservedPorts
 
     host, port = split_address(listener)
     if port:
@@ -269,8 +269,8 @@ def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | N
     The port comes from --kafka-port or the configuration, and otherwise follows the gRPC port. It
     is never 0, because the address is printed.
     """
-    from millstream_server.local_cluster.ports import ReservedPorts
     from millstream_server.runtime.network.addresses import join_address, split_address
+    from millstream_server.runtime.network.ports import ReservedPorts
 
     host, port = split_address(config.kafka_listener or config.listeners)
     if config.kafka_listener and port and not asked:
@@ -383,7 +383,7 @@ def _plain(value: object) -> object:
 def _check_port(port: int) -> None:
     """Raise CommandError if the port is in use. The node itself would report that only in its
     log."""
-    from millstream_server.local_cluster.ports import PortsTakenError, ReservedPorts
+    from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 
     with ReservedPorts() as ports:
         try:
@@ -401,7 +401,7 @@ def _port_taken(error: OSError) -> CommandError:
 
 def _free_port(wanted: int) -> int:
     """Return the port, or a free one if it is in use. The admin port must not prevent a start."""
-    from millstream_server.local_cluster.ports import ReservedPorts
+    from millstream_server.runtime.network.ports import ReservedPorts
 
     with ReservedPorts() as ports:
         return ports.take_preferred(wanted)

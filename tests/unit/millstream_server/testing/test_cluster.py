@@ -1,5 +1,6 @@
 """``millstream.testing`` as the tests of an application use it."""
 
+import socket
 import time
 from datetime import timedelta
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
+from millstream_server.runtime.network.addresses import split_address
 
 pytest_plugins = ["pytester"]
 P0 = TopicPartition("logs", 0)
@@ -43,6 +45,24 @@ def test_a_killed_leader_loses_nothing_and_comes_back() -> None:
         options = {"bootstrap_servers": cluster.bootstrap_servers, "auto_offset_reset": "earliest"}
         with Consumer("logs", **options) as consumer:
             assert [consumer.getone().value for _ in range(2)] == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("take_down", [Cluster.kill, Cluster.stop])
+def test_the_ports_of_a_node_that_is_down_stay_reserved_and_refuse_connections(take_down) -> None:
+    with Cluster() as cluster:
+        addresses = [
+            split_address(cluster.bootstrap_servers),
+            split_address(cluster.kafka_bootstrap),
+        ]
+        take_down(cluster, 1)
+        for address in addresses:
+            with socket.socket() as other, pytest.raises(OSError, match="already in use"):
+                other.bind(address)
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(address)
+        cluster.restart(1)
+        for address in addresses:
+            socket.create_connection(address).close()
 
 
 def test_a_folder_keeps_the_data(tmp_path: Path) -> None:

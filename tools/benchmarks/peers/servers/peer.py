@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from millstream_server.local_cluster.ports import LOOPBACK, ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
+from millstream_server.runtime.network.ports import LOOPBACK, ReservedPorts
 from tools.benchmarks.peers.sessions import kill_session
 
 NODES = 3

@@ -1,4 +1,4 @@
-"""Reserves free loopback ports for as long as a local cluster exists.
+"""Reserves free loopback ports for as long as a local cluster or a test cluster exists.
 
 A node must know the ports of the other nodes before any of them runs, and the port of a killed node
 must still be free when it restarts. So each port is reserved by a socket that is bound but never

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from millstream_server.local_cluster.ports import PortsTakenError, ReservedPorts
+from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 
 
 def test_ports_are_distinct_and_a_server_can_use_them_while_reserved():
