@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.cluster.released import unpack_release
+from tools.benchmarks.console.report import Report
 from tools.benchmarks.peers.table import advantages, rivals
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
 from tools.benchmarks.small.versions import BenchmarkError
@@ -30,6 +31,16 @@ def test_large_records_are_compared_with_the_fastest_method_of_rabbitmq() -> Non
     }
     best = rivals(columns)["RabbitMQ's best method"]
     assert advantages({"produce_1k_mb_per_s": [100]}, best) == {"produce_1k_mb_per_s": [2]}
+
+
+def test_bench_console_reports_the_figures_that_miss_their_goals() -> None:
+    report = Report()
+    report.add("no goal", 5)
+    report.add("fast enough", 900, worst=1500, at_most=1000)
+    report.add("too slow", 1001, at_most=1000)
+    report.add("too few", 4000, at_least=4750)
+    assert report.missed == ["too slow", "too few"]
+    assert report.table().count("MISSED") == 2
 
 
 @pytest.mark.campaign
