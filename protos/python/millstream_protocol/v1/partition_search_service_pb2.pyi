@@ -105,6 +105,7 @@ class LogRange(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    NEWEST_MS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     end_offset: _builtins.int
@@ -115,6 +116,8 @@ class LogRange(_message.Message):
     """Unspecified on success."""
     message: _builtins.str
     """An explanation of the error."""
+    newest_ms: _builtins.int
+    """No readable record has a later timestamp. Unset: not known."""
     def __init__(
         self,
         *,
@@ -123,12 +126,15 @@ class LogRange(_message.Message):
         size_bytes: _builtins.int = ...,
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
+        newest_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "error", b"error", "message", b"message", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "error", b"error", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
+    _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__newest_ms) -> _WhichOneofReturnType__newest_ms | None: ...
 
 Global___LogRange: _TypeAlias = LogRange  # noqa: Y015
 

@@ -70,12 +70,19 @@ class Merge:
         for index, one in enumerate(ranges):
             assert one.end_offset is not None
             first = -math.inf if one.after is None else self._sign * one.after[0]
+            if newest_first and one.newest_ms is not None:
+                first = max(first, -one.newest_ms)
             self._add(index, first, one.start_offset, one.end_offset, one.size_bytes)
 
     @property
     def is_done(self) -> bool:
         """True if all hits have been returned."""
         return not (self._waiting or self._scanning or self._runs)
+
+    @property
+    def has_hits(self) -> bool:
+        """True if ``take`` would return a hit."""
+        return bool(self._runs) and self._runs[0][0] < self._barrier()
 
     @property
     def reached_ms(self) -> int | None:

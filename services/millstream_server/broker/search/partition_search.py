@@ -40,6 +40,8 @@ class PartitionSearch:
                 )
                 found.end_offset = self._reader.end_offset(replica)
                 self._reader.latest_offset(replica)
+                if (newest_ms := replica.log.newest_ms()) is not None:
+                    found.newest_ms = newest_ms
             except ServiceError as error:
                 found.error, found.message = error.reason.number, error.message
         return response

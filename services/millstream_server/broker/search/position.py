@@ -30,6 +30,8 @@ class PartitionRange:
         #: None until the leader has been reached.
         self.end_offset: int | None = None
         self.size_bytes = 0
+        #: No record of the range has a later timestamp. None if the leader did not report one.
+        self.newest_ms: int | None = None
         #: The timestamp and offset of the last hit that was returned from this range.
         self.after: tuple[int, int] | None = None
         #: The search follows new records, but this range is the rest of its stored records.
@@ -62,6 +64,9 @@ class PartitionRange:
             self.end_offset = found.end_offset
         if self.is_done:
             self.finish()
+        # If records were deleted before they were searched, a scan must run to report that.
+        is_bounded = found.HasField("newest_ms") and found.start_offset <= self.start_offset
+        self.newest_ms = found.newest_ms if is_bounded else None
         records = max(0, self.end_offset - max(self.start_offset, found.start_offset))
         self.size_bytes = (
             found.size_bytes * records // max(1, found.end_offset - found.start_offset)
@@ -71,6 +76,11 @@ class PartitionRange:
         """Move to the end of the range, if that is known."""
         if self.end_offset is not None:
             self.start_offset, self.after, self.is_stored = self.end_offset, None, False
+
+    def finish_if_before(self, since_ms: int | None) -> None:
+        """Finish the range if all of its records are known to be older than the search's start."""
+        if since_ms is not None and self.newest_ms is not None and self.newest_ms < since_ms:
+            self.finish()
 
     def skip_to(self, time_ms: int, *, newest_first: bool) -> None:
         """Note that all hits that sort before this timestamp have been returned."""

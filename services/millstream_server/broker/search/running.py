@@ -31,6 +31,9 @@ _HIT_BYTES_MAX = 256 * 1024
 _SCANS_PER_LEADER = 4
 _SCANS_MAX = 32
 _PROGRESS_MS = 200
+# Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
+# per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
+_PARTITIONS_PER_GATHER_MS = 20
 # The pause between rounds. It grows with the partitions, since each round asks about all of them.
 _PAUSE_S = 0.1
 _PAUSE_PER_PARTITION_S = 0.0005
@@ -88,6 +91,7 @@ class Search:
                 one.loss = None if self._request.follow else one.failure
                 one.recover()
             one.extend(found)
+            one.finish_if_before(self._position.since_ms)
         async with aclosing(self._round(unfinished, stored=True)) as responses:
             async for response in responses:
                 yield response
@@ -138,20 +142,27 @@ class Search:
         scans: dict[asyncio.Task[pb.SearchSpanResponse], Span] = {}
         if not self._position.following:
             yield self._response()
+        gather_ms = min(_PROGRESS_MS, len(self._position.ranges) // _PARTITIONS_PER_GATHER_MS)
+        take_at_ms = self._now_ms() + gather_ms
         try:
             while self._hits_left and not merge.is_done:
+                may_take = not scans or self._now_ms() >= take_at_ms
                 for scan in [one for one in scans if one.done()]:
                     self._take_result(scans.pop(scan), scan)
-                hits = merge.take(min(self._hits_left, _HITS_MAX), _HIT_BYTES_MAX)
+                hits_max = min(self._hits_left, _HITS_MAX) if may_take else 0
+                hits = merge.take(hits_max, _HIT_BYTES_MAX)
                 self._hits_left -= len(hits)
                 while self._hits_left and len(scans) < scans_max and (span := merge.next_span()):
                     scans[start_subtask(self._scan(span))] = span
                 if hits:
+                    if not merge.has_hits:  # Otherwise the response was full, and the rest follows.
+                        take_at_ms = self._now_ms() + gather_ms
                     yield self._response(hits=hits)
                     await asyncio.sleep(0)
                 elif scans:
+                    wait_ms = take_at_ms - self._now_ms() if merge.has_hits else _PROGRESS_MS
                     await asyncio.wait(
-                        scans, timeout=_PROGRESS_MS / 1000, return_when=asyncio.FIRST_COMPLETED
+                        scans, timeout=max(0, wait_ms) / 1000, return_when=asyncio.FIRST_COMPLETED
                     )
                     interval_ms = _HEARTBEAT_MS if self._position.following else _PROGRESS_MS
                     if self._now_ms() - self._responded_ms >= interval_ms:

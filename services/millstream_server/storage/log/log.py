@@ -314,6 +314,11 @@ class Log(LogFiles):
         The thread and errors are as for ``find_offset``."""
         return SpanFinder(self).locate(start_offset, end_offset, bytes_max)
 
+    def newest_ms(self) -> int | None:
+        """Return an upper bound for the timestamps of all records, without I/O. Return None if the
+        log is empty, or if the timestamps of a segment have not been loaded yet. Any thread."""
+        return SpanFinder(self).newest_ms()
+
     # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:
         """Sync all written records, advance the recovery point to their end, and save it durably.

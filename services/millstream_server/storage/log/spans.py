@@ -36,7 +36,7 @@ class FileRange(NamedTuple):
 
 
 class SpanFinder:
-    """Locates the spans of one log. Any thread except the event loop may use it."""
+    """Locates the spans of one log. Only ``newest_ms`` may run on the event loop."""
 
     def __init__(self, files: LogFiles) -> None:
         self._files = files
@@ -50,6 +50,20 @@ class SpanFinder:
                 raise OffsetOutOfRangeError(start, files.start_offset, files.written_end_offset)
             with suppress(SegmentReplacedError):
                 return self._locate(start, end, bytes_max)
+
+    def newest_ms(self) -> int | None:
+        """``Log.newest_ms`` documents the result."""
+        start, newest_ms = self._files.start_offset, None
+        for segment in self._files.segments.all:
+            tail = segment.tail
+            if tail.next_offset <= max(start, segment.base_offset):
+                continue
+            segment_ms = self._newest_ms(segment)
+            # A truncation recomputes the timestamps, and replaces the tail before it begins.
+            if segment_ms is None or segment.tail.position < tail.position:
+                return None
+            newest_ms = segment_ms if newest_ms is None else max(newest_ms, segment_ms)
+        return newest_ms
 
     def _locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[Span]:
         files = self._files

@@ -142,6 +142,36 @@ async def test_the_time_index_limits_what_is_read(node):
     assert node.scrape("millstream_search_scanned_bytes_total") < size_bytes / 4
 
 
+async def test_partitions_with_only_older_records_are_not_scanned(node):
+    count = 30
+    node.metadata.create_topic("logs", [1] * count, {"retention.ms": "-1"})
+    for number in range(count):
+        # The last record of a partition is not its newest one.
+        for time_ms in (NOW_MS + number * 7 % count, NOW_MS - 1):
+            await publish(node, lines(b"x" * 1000, time_ms=time_ms), partition=number)
+    size_bytes = count * node.replica("logs").log.size_bytes
+    newest = [NOW_MS + count - 1, NOW_MS + count - 2]
+    hits, last = await search(node, since=str(newest[1]))
+    assert [hit.record.timestamp_ms for hit in hits] == newest[::-1]
+    assert last.progress.partitions_done == count
+    assert last.progress.bytes_searched == 2 * size_bytes // count
+    hits, last = await search(node, newest_first=True, limit=2)
+    assert [hit.record.timestamp_ms for hit in hits] == newest
+    rest, _ = await search(node, newest_first=True, cursor=last.cursor)
+    assert len({(hit.record.partition, hit.record.offset) for hit in hits + rest}) == 2 * count
+    assert len(rest) == 2 * count - 2
+
+
+async def test_a_newest_first_search_begins_with_the_partition_that_has_the_newest_record(node):
+    count = 30
+    node.metadata.create_topic("logs", [1] * count, {"retention.ms": "-1"})
+    for number in range(count):
+        await publish(node, lines(b"x" * 1000, time_ms=NOW_MS - number), partition=number)
+    responses = [one async for one in call(node, newest_first=True, limit=1)]
+    assert responses[0].progress.reached_ms == NOW_MS
+    assert [hit.record.partition for one in responses for hit in one.hits] == [0]
+
+
 async def test_a_compacted_topic_yields_only_its_remaining_records(start_broker):
     node = await start_broker(config=with_config(search_span_bytes=8192, compaction_interval_ms=20))
     await node.lead("logs", cleanup_policy="compact", min_cleanable_dirty_ratio="0", **KEPT)
