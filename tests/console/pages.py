@@ -1,0 +1,99 @@
+"""Finds the parts of the console's pages as a user does: by role, label and text."""
+
+import re
+from pathlib import Path
+from urllib.parse import quote, urlencode
+
+from playwright.sync_api import expect
+
+ROOT = Path(__file__).resolve().parents[2]
+SOURCE = ROOT / "services/console"
+TIMEOUT_MS = 60_000
+
+
+def address_of(cluster):
+    """Return the address of the broker that serves the page."""
+    return cluster.bootstrap_servers.split(",")[0]
+
+
+def visit(page, path, **parameters):
+    """Load the console anew, at a path such as ``topics/orders``."""
+    query = urlencode(parameters, quote_via=quote)
+    page.goto("about:blank")
+    page.goto(f"/#/{path}?{query}" if query else f"/#/{path}")
+
+
+def button(scope, name):
+    return scope.get_by_role("button", name=name, exact=True)
+
+
+def link(scope, name):
+    return scope.get_by_role("link", name=name, exact=True)
+
+
+def field(scope, label):
+    return scope.get_by_label(label, exact=True)
+
+
+def heading(scope, name):
+    return scope.get_by_role("heading", name=name, exact=True)
+
+
+def open_dialog(page, name):
+    """Click a button, and return the dialog that it opens."""
+    button(page, name).click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_be_visible()
+    return dialog
+
+
+def submit(dialog, action, confirm=None):
+    """Submit a dialog, and wait until it closes. With ``confirm``, first check that the action is
+    disabled until exactly this name has been typed."""
+    if confirm is not None:
+        typed = dialog.get_by_label("to confirm")
+        expect(button(dialog, action)).to_be_disabled()
+        typed.fill(confirm[:-1])
+        expect(button(dialog, action)).to_be_disabled()
+        typed.fill(confirm)
+    button(dialog, action).click()
+    expect(dialog.locator("form")).to_have_count(0)
+
+
+def rows(scope, table):
+    """Return the rows of a table, without its header."""
+    return scope.get_by_role("region", name=f"Table of {table}").locator("tbody").get_by_role("row")
+
+
+def cells(row):
+    return row.get_by_role("cell")
+
+
+def definition(scope, term):
+    """Return the value of a term in a list of fields or figures."""
+    return scope.locator(f'dt:text-is("{term}") + dd')
+
+
+def lines(scope):
+    """Return the log lines that are in the document. A long list has only the visible ones."""
+    return scope.get_by_role("list", name=re.compile("^Lines")).locator("li > button")
+
+
+def messages(scope):
+    return lines(scope).locator(".message")
+
+
+def numbered(*numbers):
+    """Return patterns for the messages ``line 1``, ``line 2`` and so on."""
+    return [re.compile(rf"^line {number}\b") for number in numbers]
+
+
+def search(page, query):
+    field(page, "Query").fill(query)
+    field(page, "Query").press("Enter")
+
+
+def sign_in(page, token):
+    page.get_by_role("textbox", name="Token").fill(token)
+    button(page, "Sign in").click()
+    expect(button(page, "Sign out")).to_be_visible()

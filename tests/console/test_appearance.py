@@ -1,0 +1,131 @@
+"""Every page and dialog of the console is accessible in both themes, and fits on a phone."""
+
+import json
+
+import pytest
+from playwright.sync_api import expect
+
+from millstream import Admin, Producer, TopicPartition
+from tests.console.pages import button, field, sign_in
+from tests.security.secured import secured_cluster
+
+TOPIC = "logs.a-service-with-a-name-that-is-wider-than-a-phone"
+GROUP = "a-group-with-a-name-that-is-wider-than-a-phone"
+PHONE, DESKTOP = {"width": 390, "height": 844}, {"width": 1280, "height": 900}
+# The path of each page, a text that appears once it has loaded, and the buttons of its dialogs.
+PAGES = {
+    "logs": ("logs", "5 hits", ["Query syntax", "Download", "Keyboard shortcuts"]),
+    "line": (f"logs?open={TOPIC}:0:3", "Traceback", ["Surrounding lines", "Whole trace"]),
+    "no hits": ("logs?q=unheard", "No lines match", []),
+    "topics": ("topics", GROUP, ["Create a topic"]),
+    "topic": (f"topics/{TOPIC}", GROUP, ["Send a record", "Add partitions", "Trim", "Delete"]),
+    "settings": (
+        f"topics/{TOPIC}?tab=settings&filter=retention",
+        "Origin",
+        ["Change retention.ms"],
+    ),
+    "groups": ("groups", GROUP, []),
+    "group": (f"groups/{GROUP}", "Recent rebalances", ["Reset offsets"]),
+    "cluster": ("cluster", "Entries behind", []),
+    "users": ("access", "Show ACLs", ["Create a user"]),
+    "tokens": ("access?tab=tokens", "shipper", ["Create a token"]),
+    "acls": ("access?tab=acls", "shipper", ["Add an ACL"]),
+}
+VIOLATIONS = """
+async () => {
+  const scope = document.querySelector("dialog[open]") ?? document;
+  const { violations } = await axe.run(scope, { resultTypes: ["violations"], preload: false });
+  return violations
+    .filter(({ impact }) => ["serious", "critical"].includes(impact))
+    .flatMap(({ id, nodes }) => nodes.map((node) => `${id} ${node.html} ${node.failureSummary}`));
+}
+"""
+OVERFLOWING = """
+() => [...document.querySelectorAll("html, main, dialog[open]")]
+  .filter((one) => one.scrollWidth > one.clientWidth || one.offsetWidth > innerWidth)
+  .map((one) => `${one.localName} is ${one.scrollWidth} px wide`)
+"""
+# Colors must have reached their final values before their contrast is measured.
+TRANSITIONS_END = """
+() => Promise.allSettled(
+  document.getAnimations().filter((one) => one instanceof CSSTransition).map((one) => one.finished))
+"""
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    with secured_cluster(tmp_path_factory.mktemp("keys"), 1, {"console.enable": True}) as secured:
+        secured.create_topic(TOPIC)
+        secured.set_password("ada", "a long enough password")
+        secured.token("shipper", ("WRITE", f"topic:{TOPIC}"))
+        client = {"bootstrap_servers": secured.addresses[0], "token": secured.admin_token}
+        with Producer(**client) as producer, Admin(**client) as admin:
+            for level in ("DEBUG", "INFO", "WARNING", "ERROR"):
+                line = {"level": level, "service": "shop", "message": "word " * 40, "trace_id": "7"}
+                producer.send(TOPIC, json.dumps(line | {"exception": "Error: " + "x" * 200}), "key")
+            producer.send_and_wait(TOPIC, "plain text")
+            admin.alter_group_offsets(GROUP, {TopicPartition(TOPIC, 0): 1})
+        yield secured
+
+
+@pytest.fixture
+def cluster(secured):
+    return secured.cluster
+
+
+@pytest.fixture
+def problems(page, node_modules):
+    """A function that returns the problems of what the page shows."""
+    axe = (node_modules / "axe-core/axe.min.js").read_text()
+
+    def problems():
+        if not page.evaluate("'axe' in window"):
+            page.evaluate(axe)
+        expect(page.get_by_role("status", name="Loading")).to_have_count(0)
+        found = []
+        for theme in ("dark", "light"):
+            page.emulate_media(color_scheme=theme)
+            expect(page.locator("html")).to_have_attribute("data-theme", theme)
+            page.evaluate(TRANSITIONS_END)
+            found += [f"{theme}: {one}" for one in page.evaluate(VIOLATIONS)]
+        page.set_viewport_size(PHONE)
+        # Charts adapt to a new size in the next frame.
+        page.evaluate("new Promise((on) => requestAnimationFrame(() => requestAnimationFrame(on)))")
+        found += page.evaluate(OVERFLOWING)
+        page.set_viewport_size(DESKTOP)
+        return found
+
+    return problems
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_a_page_and_its_dialogs_are_accessible_and_fit_on_a_phone(page, secured, problems, name):
+    path, text, dialogs = PAGES[name]
+    page.goto(f"/#/{path}")
+    sign_in(page, secured.admin_token)
+    expect(page.get_by_text(text).first).to_be_visible()
+    found = problems()
+    for opener in dialogs:
+        button(page, opener).click()
+        expect(page.get_by_role("dialog")).to_be_visible()
+        found += [f"{opener}: {one}" for one in problems()]
+        page.keyboard.press("Escape")
+        expect(page.get_by_role("dialog")).to_have_count(0)
+    assert not found, "\n".join(found)
+
+
+def test_a_rejected_sign_in_is_accessible_and_fits_on_a_phone(page, problems):
+    page.goto("/")
+    field(page, "Token").fill("not a token")
+    button(page, "Sign in").click()
+    expect(page.get_by_role("alert")).to_be_visible()
+    assert problems() == []
+
+
+def test_a_chosen_theme_survives_a_reload(page, secured):
+    page.goto("/")
+    sign_in(page, secured.admin_token)
+    button(page, "Use the dark theme").click()
+    page.reload()
+    expect(button(page, "Use the light theme")).to_be_visible()
+    expect(page.locator("html")).to_have_css("color-scheme", "dark")

@@ -1,0 +1,38 @@
+"""The console's built files, its copy of the log schema, and its unit tests."""
+
+import gzip
+import json
+import subprocess
+import tomllib
+
+from millstream._search import schema
+from tests.console.pages import ROOT, SOURCE
+
+BUILT = ROOT / "services/millstream_server/runtime/web/console_files"
+FILES = [path for path in BUILT.rglob("*") if path.is_file()]
+COMPRESSED_BYTES_MAX = 400_000
+
+
+def test_the_compressed_console_is_small():
+    assert 0 < sum(len(gzip.compress(path.read_bytes())) for path in FILES) <= COMPRESSED_BYTES_MAX
+
+
+def test_the_rules_of_the_wheel_include_the_built_files():
+    """Hatchling packs every file of a package, except those that Git or its settings exclude."""
+    build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
+    wheel = build["targets"]["wheel"]
+    assert any(BUILT.is_relative_to(ROOT / package) for package in wheel["packages"])
+    assert not {"include", "exclude", "only-include", "only-packages"} & {*build, *wheel}
+    command = ["git", "check-ignore", "--no-index", *FILES]
+    ignored = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert (ignored.returncode, ignored.stdout) == (1, "")
+
+
+def test_the_console_knows_the_same_field_names_and_levels_as_the_broker():
+    tables = {"nested": schema.NESTED, "aliases": schema.ALIASES, "levels": schema.LEVELS}
+    copy = json.loads((SOURCE / "src/logs/model/schema.json").read_text())
+    assert copy == json.loads(json.dumps(tables))
+
+
+def test_the_unit_tests_of_the_console_pass(node_modules):
+    subprocess.run(["make", "-C", SOURCE, "test"], check=True)
