@@ -77,8 +77,10 @@ def test_a_setting_shows_its_origin_and_can_be_changed_and_removed(page, admin):
     admin.create_topics(["tuned"])
     visit(page, "topics/tuned")
     link(page, "Settings").click()
+    policy = rows(page, "settings").filter(has=button(page, "Change cleanup.policy"))
+    expect(cells(policy).nth(2)).to_have_text("Default")
     row = rows(page, "settings").filter(has=button(page, "Change retention.ms"))
-    expect(cells(row).nth(2)).to_have_text("Default")
+    expect(cells(row).nth(2)).to_have_text("Cluster")
     dialog = open_dialog(page, "Change retention.ms")
     field(dialog, "Value").fill("7200000")
     submit(dialog, "Save", confirm="tuned")
@@ -86,7 +88,7 @@ def test_a_setting_shows_its_origin_and_can_be_changed_and_removed(page, admin):
     assert admin.describe_configs(["tuned"])["tuned"]["retention.ms"].value == "7200000"
     open_dialog(page, "Change retention.ms").get_by_role("checkbox").check()
     submit(dialog, "Save", confirm="tuned")
-    expect(cells(row).nth(2)).to_have_text("Default")
+    expect(cells(row).nth(2)).to_have_text("Cluster")
 
 
 def test_a_record_is_sent_to_an_added_partition(page, admin):
