@@ -48,6 +48,7 @@ export function jsonLine(line: Line): string {
     ...textOrBase64("key", line.key),
     ...(value.value && line.isStructured ? { value: line.json } : value),
     ...(headers.length ? { headers } : {}),
+    leaderEpoch: line.leaderEpoch,
   });
 }
 

@@ -93,6 +93,7 @@ export class Line implements Place {
   readonly key: Uint8Array | undefined;
   readonly value: Uint8Array | undefined;
   readonly headers: SubscribedRecord["headers"];
+  readonly leaderEpoch: number;
   #parsed?: { text: string; json: object | undefined; fields: Field[] };
 
   /** `matches` are the pieces of text that matched the query. */
@@ -108,6 +109,7 @@ export class Line implements Place {
     this.key = record.keyForm.case === "key" ? record.keyForm.value : undefined;
     this.value = record.valueForm.case === "value" ? record.valueForm.value : undefined;
     this.headers = record.headers;
+    this.leaderEpoch = record.leaderEpoch;
   }
 
   #parse() {
