@@ -17,7 +17,7 @@ from tools.generators.screenshots.scene import Scene, running_scene
 
 _DOCS = Path(__file__).resolve().parents[3] / "docs" / "screenshots"
 # The charts of traffic and lag need some history.
-_WARM_UP_S = 5
+_WARM_UP_S = 60
 _SETTLE_MS = 700
 _ERRORS = "logs?topics=logs.*&q=level>=warning&since=1h"
 
@@ -56,7 +56,7 @@ class Shot(NamedTuple):
 
 HEALTHY = (
     Shot("logs", "logs?topics=logs.*", in_docs="light"),
-    Shot("line", "logs?topics=logs.*&q=service=payments level>=error", _click("ERROR"), "dark"),
+    Shot("line", "logs?topics=logs.*&q=timeout", _click("ERROR"), "dark"),
     Shot("trace", "logs?q=request_id=7f3a", _click("ERROR", "Whole trace"), "light"),
     Shot("surroundings", f"{_ERRORS}&view=json", _click("ERROR", "Surrounding lines")),
     Shot("json", f"{_ERRORS}&view=json", _click("ERROR")),

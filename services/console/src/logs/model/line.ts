@@ -217,8 +217,10 @@ export class Line implements Place {
       "severity_number",
     ];
     const last = routine.map((name) => this.core(name));
+    // A match of the service or the level is already visible in its own column.
+    const hidden = this.matches.filter((match) => !shown.some((field) => field?.value === match));
     const rank = (field: Field) => {
-      if (this.matches.some((match) => field.value?.includes(match))) return 0;
+      if (hidden.some((match) => field.value?.includes(match))) return 0;
       return last.includes(field) ? 2 : 1;
     };
     return this.fields.filter((field) => !shown.includes(field)).sort((a, b) => rank(a) - rank(b));
