@@ -27,8 +27,8 @@ test("characters that control a terminal or reorder text become visible", () => 
 
 test.each([
   ["growing", [1_000_000, 1_000_010, 1_000_020, 1_000_030]],
-  ["shrinking", [900, 700, 800, 300]],
-  ["steady", [100, 400, 101, 380]],
+  ["shrinking", [800, 900, 600, 300]],
+  ["steady", [10, 40, 30, 38]],
   ["caught up", [50, 20, 0]],
   ["unknown", [50]],
 ])("the trend is %s", (direction, values) => {

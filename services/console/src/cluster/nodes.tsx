@@ -48,7 +48,8 @@ function Disk({ usage }: { usage: BrokerUsage | undefined }) {
   const used = 1 - Number(usage.diskFreeBytes) / Number(usage.diskTotalBytes);
   return (
     <>
-      {bytes(usage.diskFreeBytes)} free of {bytes(usage.diskTotalBytes)}{" "}
+      {bytes(usage.diskFreeBytes)} free
+      <span className="minor"> of {bytes(usage.diskTotalBytes)}</span>{" "}
       <Meter
         fraction={used}
         tone={used > DISK_BAD ? "bad" : used > DISK_WARNING ? "warning" : "neutral"}
@@ -99,7 +100,11 @@ export function Nodes({ cluster, brokers, voters, atFault }: Props) {
           minor: true,
           cell: ({ node }) => `${node.host}:${node.port}${node.rack && ` (${node.rack})`}`,
         },
-        { title: "Version", cell: ({ node, voter }) => node.version || voter?.version || UNKNOWN },
+        {
+          title: "Version",
+          minor: true,
+          cell: ({ node, voter }) => node.version || voter?.version || UNKNOWN,
+        },
         {
           title: "Leads",
           numeric: true,

@@ -6,10 +6,9 @@ export interface Trend {
   perSecond: number;
 }
 
-// Lag rises between commits and falls with each commit, so the trend compares the lowest values of
-// the two halves of this many samples.
+// Lag rises between commits and falls with each commit. It therefore has a direction only if the
+// values in the two halves of this many samples do not overlap.
 const SAMPLES = 12;
-const CHANGE_MIN = 0.05;
 
 export function trendOf(
   history: readonly bigint[],
@@ -20,13 +19,9 @@ export function trendOf(
   const recent = history.slice(-SAMPLES).map(Number);
   const half = Math.floor(recent.length / 2);
   if (lag === undefined || !half) return { direction: "unknown", perSecond: 0 };
-  const before = Math.min(...recent.slice(-2 * half, -half));
-  const after = Math.min(...recent.slice(-half));
-  const perSecond = ((after - before) * 1000) / (half * intervalMs);
-  // A lag that changes in every sample has a direction, however large it already is.
-  const steps = recent.slice(1).map((value, index) => Math.sign(value - (recent[index] ?? 0)));
-  const isMonotonic = steps.every((step) => step && step === steps[0]);
-  if (!isMonotonic && Math.abs(after - before) <= CHANGE_MIN * before)
-    return { direction: "steady", perSecond: 0 };
-  return { direction: perSecond > 0 ? "growing" : "shrinking", perSecond };
+  const [before, after] = [recent.slice(-2 * half, -half), recent.slice(-half)];
+  const perSecond = ((Math.min(...after) - Math.min(...before)) * 1000) / (half * intervalMs);
+  if (Math.min(...after) > Math.max(...before)) return { direction: "growing", perSecond };
+  if (Math.max(...after) < Math.min(...before)) return { direction: "shrinking", perSecond };
+  return { direction: "steady", perSecond: 0 };
 }

@@ -33,7 +33,7 @@ function Replica(props: ReplicaProps) {
   return (
     <span className={`replica ${style}`}>
       <Icon aria-hidden />
-      {text}
+      <span>{text}</span>
       {!!lagRecords && (
         <small>
           {compact(Number(lagRecords))} behind{!!lagMs && lagMs >= 1000 && `, ${duration(lagMs)}`}

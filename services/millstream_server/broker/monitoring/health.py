@@ -1,6 +1,7 @@
 """Applies the health rules to the image and to what the other nodes report, without I/O."""
 
 from collections.abc import Collection, Mapping
+from operator import attrgetter
 
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
@@ -34,15 +35,16 @@ def cluster_facts(
         nodes=[NodeFacts(one.node_id, one.roles, one.fenced) for one in image.nodes.values()],
         partitions=[
             PartitionFacts(
-                name,
+                topic.name,
                 one.number,
                 one.leader_id is not None,
                 len(one.replicas),
                 len(one.isr),
                 len(one.isr) < one.min_isr,
             )
-            for name, topic_id in sorted(image.topic_ids.items())
-            for one in image.topics[topic_id].partitions
+            # A finding names only its first few partitions, so the users' topics come first.
+            for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))
+            for one in topic.partitions
         ],
         has_controller=bool(image.controller_id),
         quorum_has_leader=quorum.HasField("leader_id"),

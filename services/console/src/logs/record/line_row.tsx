@@ -39,7 +39,7 @@ export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop }: Props) 
         </time>
         <span className="level">{oneLine(line.level, VALUE_LENGTH_MAX)}</span>
         <span className="source">{oneLine(line.source, VALUE_LENGTH_MAX)}</span>
-        <span className="message">
+        <span className={message ? "message" : "message only-fields"}>
           <Highlighted text={oneLine(message, MESSAGE_LENGTH_MAX)} matches={matches} />
           {!message && !extras.length && (
             <i>{line.value ? oneLine(line.text, VALUE_LENGTH_MAX) || "empty" : "null"}</i>

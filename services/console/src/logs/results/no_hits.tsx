@@ -44,6 +44,15 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
+  if (failure?.details.position !== undefined) {
+    return (
+      <Empty icon={CircleAlert} title="The query has a syntax error">
+        <p>
+          The cursor marks its position. The question mark in the query box explains the syntax.
+        </p>
+      </Empty>
+    );
+  }
   if (activity === "stopped") {
     return (
       <Empty
