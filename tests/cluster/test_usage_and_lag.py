@@ -146,6 +146,9 @@ def test_nodes_that_are_down_are_reported_and_do_not_fail_the_calls():
                 ),
             ).topics
             assert usage.under_replicated_partition_count == 2
+            # The stopped broker has every record, whether or not it has told a new leader so.
+            [usage] = admin.describe_topic_usage(["a"], include_partitions=True).topics
+            assert not any(one.lag_records for each in usage.partitions for one in each.replicas)
             cluster.kill(1)
             [failure] = admin.describe_lag().failures
             assert failure.startswith("coordinator 1 did not respond")

@@ -169,7 +169,7 @@ class HostedReplica(_message.Message):
     """The high watermark, as far as this replica knows it."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Ids of the brokers of all replicas if this replica is the leader, and empty otherwise."""
+        """If this replica is the leader: the ids of the replicas whose lag it knows, including its own. Otherwise empty."""
 
     @_builtins.property
     def lag_records(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:

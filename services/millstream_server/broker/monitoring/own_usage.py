@@ -101,9 +101,13 @@ class OwnUsage:
         )
         if state.leading:
             now_ms = self._context.clock.monotonic_ms()
-            described.replica_ids.extend(state.replicas)
-            described.lag_records.extend([state.lag_records(one) for one in state.replicas])
-            described.lag_ms.extend([state.lag_ms(one, now_ms) for one in state.replicas])
+            # A new leader does not know the offsets of a follower that has not reported to it.
+            known = [
+                one for one in state.replicas if one == state.node_id or one in state.followers.ends
+            ]
+            described.replica_ids.extend(known)
+            described.lag_records.extend([state.lag_records(one) for one in known])
+            described.lag_ms.extend([state.lag_ms(one, now_ms) for one in known])
 
 
 USAGE_SERVICE = Service(
