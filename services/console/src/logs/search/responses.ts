@@ -38,6 +38,8 @@ export async function* responses(
         const limit = request.limit === undefined ? undefined : request.limit - stored;
         request = { ...request, cursor: response.cursor, limit };
         yield response;
+        // Responses that have piled up would otherwise be decoded without a pause for the user.
+        if (response.progress?.following) await new Promise((resolve) => setTimeout(resolve));
       }
       return;
     } catch (error) {
