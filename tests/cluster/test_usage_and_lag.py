@@ -14,6 +14,7 @@ from millstream import (
     UnknownTopicError,
 )
 from millstream.testing import Cluster
+from millstream_server.local_cluster import LocalCluster
 from tests.cluster.replicated import wait_until
 
 
@@ -154,3 +155,41 @@ def test_nodes_that_are_down_are_reported_and_do_not_fail_the_calls():
             assert failure.startswith("coordinator 1 did not respond")
             findings = "the metadata quorum has no leader"
             wait_until(lambda: findings in str(admin.describe_health()), "the lost quorum")
+
+
+def test_the_lag_in_a_partition_without_a_leader_is_unknown():
+    with Cluster(brokers=2, default_replication_factor=1) as cluster:
+        survivor = cluster.bootstrap_servers.split(",")[0]
+        with Admin(bootstrap_servers=survivor) as admin:
+            admin.create_topics([NewTopic("a", 2)])
+            wait_until(
+                lambda: {cluster.leader("a", 0), cluster.leader("a", 1)} == {2, 3}, "leaders"
+            )
+            admin.reset_group_offsets("g", {TopicPartition("a", one): 0 for one in (0, 1)})
+
+            def lags():
+                groups = admin.describe_lag(["g"], include_partitions=True).groups
+                return {each.lag_records for one in groups for each in one.partitions}
+
+            wait_until(lambda: lags() == {0}, "the lag")
+            cluster.stop(3)
+            wait_until(lambda: lags() == {0, None}, "the unknown lag")
+
+
+def test_a_lost_majority_is_critical_although_a_voter_remembers_its_leader(tmp_path):
+    with LocalCluster.create(tmp_path, brokers=1, coordinators=1) as cluster:
+        cluster.start()
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            quorum = complete(admin.describe_quorum, lambda found: found.leader_id is not None)
+            voters = sorted((1, 2, 3), key=lambda one: one != quorum.leader_id)
+            for node_id in voters[:2]:
+                cluster.kill(cluster.node_by_id(node_id).name)
+            health = complete(
+                admin.describe_health,
+                lambda found: (
+                    found.status == "CRITICAL"
+                    and any(set(one.node_ids) == set(voters[:2]) for one in found.findings)
+                ),
+            )
+            assert "the metadata quorum has no leader" in [one.text for one in health.findings]
+            assert admin.describe_quorum().leader_id is None

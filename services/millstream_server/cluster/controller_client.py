@@ -164,6 +164,10 @@ class ControllerClient:
             leader = next((one for one in quorum.nodes if one.node_id == quorum.leader_id), None)
             if leader is not None and leader.address == address:
                 return answer
+            # A voter remembers its leader until the next election, which needs a majority.
+            if leader is not None and not leader.connected:
+                quorum.ClearField("leader_id")
+                leader = None
             if best is None or leader is not None:
                 best = answer
         if best is None:

@@ -132,10 +132,10 @@ def _check_nodes(nodes: Sequence[NodeFacts]) -> list[Finding]:
 
 
 def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
-    if not facts.quorum_has_leader:
-        return [Finding(Severity.CRITICAL, "the metadata quorum has no leader")]
     findings = []
-    if not facts.has_controller:
+    if not facts.quorum_has_leader:
+        findings.append(Finding(Severity.CRITICAL, "the metadata quorum has no leader"))
+    elif not facts.has_controller:
         findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
     disconnected = set(facts.disconnected_voter_ids) - down
     return findings + _warn(disconnected, "metadata node", "not connected")

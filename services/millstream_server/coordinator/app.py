@@ -62,7 +62,7 @@ class CoordinatorApp:
         self._truncated_logs = TruncatedLogs(self.shards, self._end_offsets)
         self.admission = Admission(config)
         self._lags = GroupLags(
-            identity.node_id, self.shards, self._end_offsets, config.lag_interval_ms
+            identity.node_id, cluster, self.shards, self._end_offsets, config.lag_interval_ms
         )
         # Called by ``GroupFront``.
         self.calls = CoordinatorCalls(

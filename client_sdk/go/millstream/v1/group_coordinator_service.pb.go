@@ -2553,7 +2553,7 @@ type DescribeLagResponse struct {
 	Groups []*GroupLag `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// The time between two values of `GroupLag.history`, milliseconds.
 	HistoryIntervalMs uint32 `protobuf:"varint,2,opt,name=history_interval_ms,json=historyIntervalMs,proto3" json:"history_interval_ms,omitempty"`
-	// One sentence for each coordinator whose groups are missing from this response.
+	// One sentence for each coordinator whose groups are missing from this response, or out of date.
 	Failures      []string `protobuf:"bytes,3,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

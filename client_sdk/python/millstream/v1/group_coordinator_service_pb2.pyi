@@ -1283,7 +1283,7 @@ class DescribeLagResponse(_message.Message):
 
     @_builtins.property
     def failures(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """One sentence for each coordinator whose groups are missing from this response."""
+        """One sentence for each coordinator whose groups are missing from this response, or out of date."""
 
     def __init__(
         self,

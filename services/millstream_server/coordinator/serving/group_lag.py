@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.cluster.fan_out import SharedResult
+from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import Partition
@@ -28,10 +29,16 @@ class GroupLags:
     """The lag of the groups in the shards that this node serves."""
 
     def __init__(
-        self, node_id: int, shards: GroupShards, end_offsets: EndOffsets, interval_ms: int
+        self,
+        node_id: int,
+        cluster: NodePlane,
+        shards: GroupShards,
+        end_offsets: EndOffsets,
+        interval_ms: int,
     ) -> None:
         """``interval_ms`` is the time between two calls of ``sample``."""
         self._node_id = node_id
+        self._cluster = cluster
         self._shards = shards
         self._end_offsets = end_offsets
         self._interval_ms = interval_ms
@@ -68,6 +75,11 @@ class GroupLags:
         response = pb.DescribeLagResponse(history_interval_ms=self._interval_ms)
         if self._shards.lacks_any_of(request.group_ids):
             response.failures.append(f"coordinator {self._node_id} is still loading groups")
+        if not self._cluster.in_session():
+            response.failures.append(
+                f"coordinator {self._node_id} has lost contact with the controller, so its groups "
+                "cannot commit offsets and their lag is out of date"
+            )
         in_step = 0
         for shard, group in self._select(request.group_ids):
             if not access.permits(GROUP, group.group_id):
@@ -133,6 +145,10 @@ class GroupLags:
         all_records, all_ms = [], []
         for name, partition, committed in sorted(offsets) if with_partitions else offsets:
             lag_records, lag_ms = end_offsets.lag_records(partition, committed), None
+            state = self._cluster.image.partition(*partition)
+            is_offline = state is None or state.leader_id is None
+            if is_offline:  # The last known end offset may be long out of date.
+                lag_records = None
             if lag_records is not None:
                 lag_ms = end_offsets.lag_ms(partition, committed.offset)
                 all_records.append(lag_records)
@@ -143,7 +159,7 @@ class GroupLags:
                     partition=partition[1],
                     committed_offset=committed.offset,
                     commit_timestamp_ms=committed.commit_timestamp_ms,
-                    end_offset=end_offsets.end_offset(partition),
+                    end_offset=None if is_offline else end_offsets.end_offset(partition),
                     lag_records=lag_records,
                     lag_ms=lag_ms,
                 )

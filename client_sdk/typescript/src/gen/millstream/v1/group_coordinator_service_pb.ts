@@ -1367,7 +1367,7 @@ export type DescribeLagResponse = Message<"millstream.v1.DescribeLagResponse"> &
   historyIntervalMs: number;
 
   /**
-   * One sentence for each coordinator whose groups are missing from this response.
+   * One sentence for each coordinator whose groups are missing from this response, or out of date.
    *
    * @generated from field: repeated string failures = 3;
    */
