@@ -15,7 +15,6 @@ import {
   ShieldCheck,
   Sun,
   Users,
-  WifiOff,
 } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
 import { AccessPage } from "../access/access_page";
@@ -36,6 +35,7 @@ import { Page } from "../ui/layout";
 import { Empty } from "../ui/states";
 import { theme, toggleTheme } from "../ui/theme";
 import { Toasts } from "../ui/toasts";
+import { Critical, Disconnected, useOtherBrokers } from "./banners";
 import { CrashGuard } from "./crash_guard";
 import { Logo } from "./logo";
 import { ShortcutsDialog, useShortcuts } from "./shortcuts";
@@ -99,6 +99,7 @@ export function Shell({ identity, disconnected, onSignIn }: Props) {
     if (!route.page) navigate(href(first), { replace: true });
   }, [route.page, first]);
   const health = useHealth(allowed.some(({ page }) => page === "cluster")).data;
+  const otherBrokers = useOtherBrokers();
   const isDark = useStore(theme) === "dark";
   const main = useRef<HTMLElement>(null);
   const [showsShortcuts, setShowsShortcuts] = useState(false);
@@ -163,13 +164,11 @@ export function Shell({ identity, disconnected, onSignIn }: Props) {
           </div>
         </div>
       </header>
-      <main ref={main} tabIndex={-1}>
-        {disconnected && (
-          <div className="banner" role="alert">
-            <WifiOff aria-hidden />
-            The broker at {location.host} does not respond, so this page may be out of date.
-            Reconnecting…
-          </div>
+      <main ref={main} tabIndex={-1} className={disconnected ? "stale" : ""}>
+        {disconnected ? (
+          <Disconnected brokers={otherBrokers} />
+        ) : (
+          current?.page !== "cluster" && <Critical health={health} />
         )}
         <CrashGuard key={`${current?.page}/${route.name}`}>
           {current?.allowed ? (

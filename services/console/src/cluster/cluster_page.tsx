@@ -2,10 +2,10 @@
 
 import { useQuery } from "@tanstack/react-query";
 import { metadata, monitoring } from "../api/clients";
-import { useCluster, useHealth } from "../api/queries";
+import { useCluster, useFailure, useHealth } from "../api/queries";
 import { Card, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
-import { Health } from "./health";
+import { Health, UnknownHealth } from "./health";
 import { Nodes } from "./nodes";
 import { Quorum } from "./quorum";
 import { Throughput } from "./throughput";
@@ -16,6 +16,7 @@ const QUORUM_TIMEOUT_MS = 3_000;
 export function ClusterPage() {
   const cluster = useCluster();
   const health = useHealth();
+  const healthFailure = useFailure(health);
   const usage = useQuery({
     queryKey: ["brokers"],
     queryFn: ({ signal }) => monitoring.describeBrokerUsage({}, { signal }),
@@ -30,7 +31,11 @@ export function ClusterPage() {
       title="Cluster"
       actions={cluster.data && <span className="muted">Cluster id {cluster.data.clusterId}</span>}
     >
-      <Loaded query={health}>{(health) => <Health health={health} />}</Loaded>
+      {healthFailure ? (
+        <UnknownHealth reason={healthFailure.message} />
+      ) : (
+        <Loaded query={health}>{(health) => <Health health={health} />}</Loaded>
+      )}
       <Card title="Nodes">
         <Loaded query={cluster}>
           {(cluster) => (

@@ -1,7 +1,7 @@
 /** The health of the cluster in a sentence. */
 
 import { type DescribeHealthResponse, HealthStatus } from "@millstream/v1/monitoring_service_pb";
-import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
+import { CircleAlert, CircleCheck, CircleHelp, TriangleAlert } from "lucide-react";
 import { sentence } from "../api/failure";
 import { counted } from "../text/numbers";
 
@@ -12,19 +12,40 @@ export function healthTone(status: HealthStatus): keyof typeof ICONS {
   return status === HealthStatus.WARNING ? "warning" : "bad";
 }
 
+/** The first finding, which names a node if one is at fault, and the first of the worst findings. */
+export function headline({ findings, status }: DescribeHealthResponse): string[] {
+  const chosen = new Set([findings[0], findings.find((finding) => finding.status === status)]);
+  return [...chosen].flatMap((finding) => (finding ? sentence(finding.text) : []));
+}
+
+export function UnknownHealth({ reason }: { reason: string }) {
+  return (
+    <section className="health neutral" aria-label="Health">
+      <CircleHelp aria-hidden />
+      <div role="status">
+        <h2>The health of the cluster is not known.</h2>
+        <p>{reason}</p>
+      </div>
+    </section>
+  );
+}
+
 export function Health({ health }: { health: DescribeHealthResponse }) {
   const tone = healthTone(health.status);
   const Icon = ICONS[tone];
-  const [first, ...others] = health.findings.map((finding) => sentence(finding.text));
+  const first = headline(health);
+  const others = health.findings
+    .map(({ text }) => sentence(text))
+    .filter((text) => !first.includes(text));
   return (
     <section className={`health ${tone}`} aria-label="Health">
       <Icon aria-hidden />
       <div role="status">
-        <h2>{first ?? "The cluster is healthy."}</h2>
+        <h2>{first.join(" ") || "The cluster is healthy."}</h2>
         {others.map((text) => (
           <p key={text}>{text}</p>
         ))}
-        {!first && (
+        {!first.length && (
           <p>
             All nodes are up, and all replicas are in sync:{" "}
             {counted(health.partitionCount, "partition")} in {counted(health.topicCount, "topic")},

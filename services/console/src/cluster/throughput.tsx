@@ -2,9 +2,10 @@
 
 import type { BrokerUsage, Traffic } from "@millstream/v1/monitoring_service_pb";
 import { useMemo } from "react";
-import { byteRate, rate, sum } from "../text/numbers";
+import { byteRate, listed, rate, sum } from "../text/numbers";
 import { Chart, Swatch } from "../ui/chart";
 import { Card } from "../ui/layout";
+import { Notice } from "../ui/states";
 
 const HEIGHT = 150;
 
@@ -21,11 +22,21 @@ const BYTES: Line[] = [
 ];
 
 export function Throughput({ brokers }: { brokers: BrokerUsage[] }) {
+  const missing = brokers
+    .filter((broker) => broker.failure)
+    .map((broker) => `broker ${broker.nodeId}`);
   return (
-    <div className="columns">
-      <TrafficCard title="Records" brokers={brokers} lines={RECORDS} format={rate} />
-      <TrafficCard title="Bytes" brokers={brokers} lines={BYTES} format={byteRate} />
-    </div>
+    <>
+      {missing.length > 0 && (
+        <Notice tone="info">
+          These charts lack the traffic of {listed(missing)}, also in the past.
+        </Notice>
+      )}
+      <div className="columns">
+        <TrafficCard title="Records" brokers={brokers} lines={RECORDS} format={rate} />
+        <TrafficCard title="Bytes" brokers={brokers} lines={BYTES} format={byteRate} />
+      </div>
+    </>
   );
 }
 

@@ -55,7 +55,9 @@ function TrendCell({ group, intervalMs }: { group: GroupLag; intervalMs: number 
 export function MissingCoordinators({ lag }: { lag: DescribeLagResponse }) {
   return (
     lag.failures.length > 0 && (
-      <Notice tone="warning">Groups may be missing. {lag.failures.map(sentence).join(" ")}</Notice>
+      <Notice tone="warning">
+        Groups may be missing or out of date. {lag.failures.map(sentence).join(" ")}
+      </Notice>
     )
   );
 }

@@ -18,8 +18,8 @@ export function MissingBrokers({ ids }: { ids: number[] }) {
   if (!ids.length) return null;
   return (
     <Notice tone="warning">
-      {ids.length > 1 ? `Brokers ${listed(ids)} do` : `Broker ${ids[0]} does`} not respond, so sizes
-      and rates may be too low.
+      {ids.length > 1 ? `Brokers ${listed(ids)} do` : `Broker ${ids[0]} does`} not respond, so
+      records, sizes and rates may be too low.
     </Notice>
   );
 }

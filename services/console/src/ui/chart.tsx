@@ -74,7 +74,7 @@ function options(latest: { current: Props }, onHover: (index?: number) => void):
     width: 0,
     height,
     ms: 1,
-    padding: [10, 12, 0, 0],
+    padding: [10, 24, 0, 0],
     legend: { show: false },
     cursor: {
       y: false,

@@ -53,6 +53,15 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
+  if (failure && ["INVALID_REQUEST", "UNKNOWN_TOPIC"].includes(failure.reason)) {
+    return (
+      <Empty icon={CircleAlert} title="Check the topics and the time range">
+        <Button onClick={() => onChange({ topics: "", since: "", until: "" })}>
+          Search the last hour of all topics
+        </Button>
+      </Empty>
+    );
+  }
   if (activity === "stopped") {
     return (
       <Empty

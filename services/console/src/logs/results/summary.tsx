@@ -2,7 +2,7 @@
 
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import { Download, Link, Square, Terminal } from "lucide-react";
-import { useState } from "react";
+import { useEffect, useState } from "react";
 import { sentence } from "../../api/failure";
 import { absolute, hrefWith } from "../../route";
 import { escaped } from "../../text/escapes";
@@ -15,6 +15,8 @@ import { command, periodParams, type Spec } from "../model/spec";
 import type { RunningSearch } from "../search/use_search";
 import { DownloadDialog } from "./download_dialog";
 import { isWithoutTopics } from "./no_hits";
+
+const SLOW_START_MS = 2_000;
 
 interface Props {
   spec: Spec;
@@ -33,8 +35,10 @@ function statement({ spec, isLive, search: { hits, counts, period } }: Props): s
   if (isLive && activity === "live") {
     return `Following ${topics}. New lines appear at the top, with times in ${zone()}.`;
   }
-  if (!progress) return activity === "searching" ? `Searching ${topics}…` : "Nothing was searched.";
-  const where = `${counted(progress.partitionsTotal, "partition")} of ${topics}`;
+  if (!progress) return activity === "searching" ? `Searching ${topics}…` : "";
+  const missing = new Set(hits.gaps.map((gap) => `${gap.topic}:${gap.partition}`)).size;
+  const complete = missing ? `${count(Math.max(0, progress.partitionsTotal - missing))} of ` : "";
+  const where = `${complete}${counted(progress.partitionsTotal, "partition")} of ${topics}`;
   const when = period.fromMs === undefined ? "the oldest record" : "";
   const range = `from ${when ? `${when} to ${dateTime(period.toMs)}` : periodText(period.fromMs ?? 0, period.toMs)} ${zone()}`;
   const scanned = bytes(Math.max(hits.bytesSearched, Number(counts.progress?.bytesSearched ?? 0)));
@@ -104,13 +108,29 @@ export function Summary(props: Props) {
   );
 }
 
+function SlowStart() {
+  const [isLate, setIsLate] = useState(false);
+  useEffect(() => {
+    const timer = setTimeout(() => setIsLate(true), SLOW_START_MS);
+    return () => clearTimeout(timer);
+  }, []);
+  return (
+    isLate && (
+      <Notice tone="info">
+        The search has not begun yet. If a partition has no leader, the broker waits up to ten
+        seconds for it, and then searches the others.
+      </Notice>
+    )
+  );
+}
+
 export function Problems({ search }: { search: RunningSearch }) {
   const { hits, counts } = search;
   const source = hits.failure ? hits : counts;
   const gaps = hits.gaps.length ? hits.gaps : counts.gaps;
   const isEmpty = !hits.lines.length && hits.activity !== "searching";
   const hints = (isEmpty ? hits.progress?.hints : hits.progress?.negatedHints) ?? [];
-  const message = escaped(source.failure?.message ?? "");
+  const message = escaped(source.failure?.message ?? "").replace(/^query: column/, "Column");
   return (
     <>
       {source.failure && source.activity === "stopped" && !isWithoutTopics(source.failure) && (
@@ -118,6 +138,9 @@ export function Problems({ search }: { search: RunningSearch }) {
       )}
       {source.failure && source.activity !== "stopped" && (
         <Notice tone="warning">{message} The search will continue where it stopped.</Notice>
+      )}
+      {hits.activity === "searching" && !hits.progress && !hits.failure && (
+        <SlowStart key={search.id} />
       )}
       {gaps[0] && (
         <Notice tone="warning">

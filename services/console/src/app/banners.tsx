@@ -1,0 +1,59 @@
+/** Warnings that apply to every page. */
+
+import { NodeRole } from "@millstream/v1/metadata_service_pb";
+import { type DescribeHealthResponse, HealthStatus } from "@millstream/v1/monitoring_service_pb";
+import { useQuery } from "@tanstack/react-query";
+import { CircleAlert, WifiOff } from "lucide-react";
+import { metadata } from "../api/clients";
+import { headline } from "../cluster/health";
+import { href } from "../route";
+
+const BROKERS_REFRESH_MS = 60_000;
+const LINKS_MAX = 3;
+
+/** The addresses of some other brokers. They must be loaded before the connection is lost. */
+export function useOtherBrokers(): string[] {
+  const { data } = useQuery({
+    queryKey: ["addresses"],
+    queryFn: ({ signal }) => metadata.describeCluster({}, { signal }),
+    refetchInterval: BROKERS_REFRESH_MS,
+  });
+  const brokers = data?.nodes.filter((node) => node.roles.includes(NodeRole.BROKER)) ?? [];
+  const addresses = brokers.map(
+    ({ host, port }) => `${host.includes(":") ? `[${host}]` : host}:${port}`,
+  );
+  // Behind a proxy or a forwarded port, the browser probably cannot reach the advertised addresses.
+  if (!addresses.includes(location.host)) return [];
+  return addresses.filter((address) => address !== location.host).slice(0, LINKS_MAX);
+}
+
+export function Disconnected({ brokers }: { brokers: string[] }) {
+  return (
+    <div className="banner" role="alert">
+      <WifiOff aria-hidden />
+      <p>
+        The broker at {location.host} does not respond, so this page may be out of date.
+        Reconnecting…
+        {brokers.length > 0 && " Other brokers:"}
+        {brokers.map((address) => (
+          <a key={address} href={`//${address}/${location.hash}`}>
+            {address}
+          </a>
+        ))}
+      </p>
+    </div>
+  );
+}
+
+export function Critical({ health }: { health: DescribeHealthResponse | undefined }) {
+  if (health?.status !== HealthStatus.CRITICAL) return null;
+  return (
+    <div className="banner" role="status">
+      <CircleAlert aria-hidden />
+      <p>
+        {headline(health).join(" ")}
+        <a href={href("cluster")}>Show the cluster</a>
+      </p>
+    </div>
+  );
+}
