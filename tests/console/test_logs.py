@@ -25,6 +25,7 @@ from tests.console.pages import (
     submit,
     visit,
 )
+from tests.fakes.reading import until
 
 SEARCH = "**/millstream.v1.SearchService/Search"
 COMMAND = "import sys; from millstream_server.cli.start import main; sys.exit(main())"
@@ -95,9 +96,13 @@ def expand(page, message):
 
 
 def copied(page, name):
+    def clipboard():
+        return page.evaluate("navigator.clipboard.readText()")
+
+    page.evaluate("navigator.clipboard.writeText('')")
     button(page, name).click()
-    expect(page.get_by_text("Copied the")).to_be_visible()
-    return page.evaluate("navigator.clipboard.readText()")
+    until(clipboard)
+    return clipboard()
 
 
 def test_the_first_page_shows_the_lines_of_all_topics(page):

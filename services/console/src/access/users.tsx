@@ -3,7 +3,7 @@
 import { ScramMechanism, type User } from "@millstream/v1/security_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { KeyRound, Plus, Trash2 } from "lucide-react";
-import { useState } from "react";
+import { useRef, useState } from "react";
 import { security } from "../api/clients";
 import { href } from "../route";
 import { escaped } from "../text/escapes";
@@ -88,9 +88,7 @@ export function Users({ mayChange }: { mayChange: boolean }) {
           />
         )}
       </Loaded>
-      {dialog?.kind === "create" && (
-        <CreateDialog existing={query.data?.users ?? []} onClose={close} />
-      )}
+      {dialog?.kind === "create" && <CreateDialog onClose={close} />}
       {dialog?.kind === "password" && <PasswordDialog name={dialog.name} onClose={close} />}
       {dialog?.kind === "delete" && <DeleteDialog name={dialog.name} onClose={close} />}
     </Card>
@@ -113,15 +111,18 @@ function passwordOf(form: FormData): string {
   return password;
 }
 
-function CreateDialog({ existing, onClose }: { existing: User[]; onClose: () => void }) {
+function CreateDialog({ onClose }: { onClose: () => void }) {
   // After a failure to add the ACLs, the form can be submitted again for the user that it created.
-  const [taken] = useState(existing);
+  const created = useRef("");
   async function create(form: FormData) {
     const name = textOf(form, "name").trim();
-    if (taken.some((user) => user.name === name))
-      throw new Error(`The user ${name} already exists.`);
     const acls = grantedAcls(form, name);
+    const { users } = await security.listUsers({});
+    if (name !== created.current && users.some((user) => user.name === name)) {
+      throw new Error(`The user ${name} already exists.`);
+    }
     await security.alterUser({ name, password: passwordOf(form) });
+    created.current = name;
     if (acls.length) await security.createAcls({ acls });
     return `Created the user ${name}.`;
   }

@@ -5,7 +5,8 @@
 
 import { Store } from "../store";
 
-type Message = { kind: "request" | "signed out" } | { kind: "offer"; authorization: string };
+type Message =
+  { kind: "request" | "signed out" } | { kind: "offer" | "signed in"; authorization: string };
 
 const KEY = "millstream.authorization";
 const tabs = new BroadcastChannel(KEY);
@@ -21,7 +22,12 @@ function keep(value: string): void {
 
 export function signIn(value: string): void {
   keep(value);
-  send({ kind: "offer", authorization: value });
+  send({ kind: "signed in", authorization: value });
+}
+
+/** Stops passing rejected credentials on to new tabs, whose calls would count as failed logins. */
+export function withdraw(): void {
+  sessionStorage.removeItem(KEY);
 }
 
 /** Signs out all tabs. */
@@ -40,9 +46,9 @@ export function basic(user: string, password: string): string {
 }
 
 tabs.onmessage = ({ data }: MessageEvent<Message>) => {
-  const own = authorization.get();
+  const own = sessionStorage.getItem(KEY);
   if (data.kind === "signed out") keep("");
-  else if (data.kind === "offer" && !own) keep(data.authorization);
+  else if (data.kind === "signed in" || (data.kind === "offer" && !own)) keep(data.authorization);
   else if (data.kind === "request" && own) send({ kind: "offer", authorization: own });
 };
 if (!authorization.get()) send({ kind: "request" });

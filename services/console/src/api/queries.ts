@@ -3,23 +3,38 @@
 import { QueryCache, QueryClient, type UseQueryResult, useQuery } from "@tanstack/react-query";
 import { useRef } from "react";
 import { coordinator, metadata, monitoring, security } from "./clients";
-import { authorization } from "./credentials";
+import { authorization, withdraw } from "./credentials";
 import { type Failure, failureOf } from "./failure";
 
 const REFRESH_MS = 3_000;
 const CALLER_REFRESH_MS = 5_000;
 const RECONNECT_MS = 1_000;
+const RETRY_MS = 500;
+const RETRIES_MAX = 3;
 const CALLER = "caller";
+
+/** Repeats a read during a failover. A lost connection is reported at once. */
+function retry(failures: number, error: unknown): boolean {
+  const { retriable, unreachable } = failureOf(error);
+  return retriable && !unreachable && failures < RETRIES_MAX;
+}
 
 export const queryClient: QueryClient = new QueryClient({
   defaultOptions: {
     // The browser's idea of being offline says nothing about a broker on the same machine.
-    queries: { refetchInterval: REFRESH_MS, retry: false, staleTime: 1_000, networkMode: "always" },
+    queries: {
+      refetchInterval: REFRESH_MS,
+      retry,
+      retryDelay: RETRY_MS,
+      staleTime: 1_000,
+      networkMode: "always",
+    },
     mutations: { networkMode: "always" },
   },
   queryCache: new QueryCache({
     onError(error, query) {
       const { unreachable, reason } = failureOf(error);
+      if (query.queryKey[0] === CALLER && reason === "UNAUTHENTICATED") withdraw();
       if (query.queryKey[0] !== CALLER && (unreachable || reason === "UNAUTHENTICATED")) {
         void queryClient.refetchQueries({ queryKey: [CALLER] }, { cancelRefetch: false });
       }

@@ -104,7 +104,13 @@ export function TopicPage({ name }: { name: string }) {
               </>
             )}
             {action && (
-              <action.Dialog topic={topic} usage={usage} onClose={() => setAction(undefined)} />
+              <action.Dialog
+                key={topic.topicId.join()}
+                isUsageComplete={!missing.length && !usage.offlinePartitionCount}
+                topic={topic}
+                usage={usage}
+                onClose={() => setAction(undefined)}
+              />
             )}
           </>
         )}

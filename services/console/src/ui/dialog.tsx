@@ -58,6 +58,8 @@ export function FormDialog({ action, submit, confirm, disabled, children, ...dia
       toast(escaped(confirmation));
       dialog.onClose();
     },
+    // A preview may change after a failure, so the user must confirm it again.
+    onError: () => setTyped(""),
     onSettled: () => void queries.invalidateQueries(),
   });
   const failure = change.error && failureOf(change.error);

@@ -35,6 +35,8 @@ export class Counter {
   readonly #spec: Spec;
   readonly #running = new AbortController();
   #buckets?: Buckets;
+  /** New lines that arrived before the start of the histogram was known. */
+  readonly #early: (readonly Line[])[] = [];
   /** The time at which the search began, on the clock of the browser. */
   readonly #startMs = Date.now();
   #clockOffsetMs = 0;
@@ -85,6 +87,7 @@ export class Counter {
       const buckets = new Buckets(Math.min(oldestMs, oldestLoadedMs, toMs - 1), toMs);
       this.#buckets = buckets;
       this.#countedUntilMs = toMs;
+      for (const early of this.#early.splice(0)) this.#addLive(early);
       const request = {
         ...this.#spec,
         since: fromMs === undefined ? "" : new Date(fromMs).toISOString(),
@@ -121,7 +124,10 @@ export class Counter {
 
   #addLive(lines: readonly Line[]): void {
     const buckets = this.#buckets;
-    if (!buckets) return;
+    if (!buckets) {
+      if (this.state.get().activity === "counting") this.#early.push(lines);
+      return;
+    }
     buckets.slideTo(Date.now() + this.#clockOffsetMs);
     for (const line of lines) {
       if (line.timestampMs >= this.#countedUntilMs)

@@ -112,7 +112,8 @@ export class Feed {
         this.#update({
           lines: added.length ? [...lines, ...added] : lines,
           hasMore: Boolean(progress?.limitReached) || !isComplete(progress),
-          progress,
+          // A search for dropped lines ends earlier than the time range of the page.
+          progress: progress && { ...progress, untilMs: (before.progress ?? progress).untilMs },
           bytesSearched: before.bytesSearched + Number(progress?.bytesSearched ?? 0),
           gaps: merged(before.gaps, reported),
           failure: undefined,

@@ -40,13 +40,15 @@ export function useSearch(spec: Spec, wantsLive: boolean) {
   useEffect(() => (isLive ? () => feed.stop() : undefined), [feed, isLive]);
 
   const hits = useStore(feed.state);
+  const repeat = () => setRepeats(repeats + 1);
   return {
     id,
     hits,
     counts: useStore(counter.state),
     period: counter.period(hits.progress),
-    loadMore: () => void feed.loadMore(),
-    repeat: () => setRepeats(repeats + 1),
+    // A tail that has failed must start again.
+    loadMore: isLive && hits.activity === "stopped" ? repeat : () => void feed.loadMore(),
+    repeat,
     stop() {
       feed.stop();
       counter.stop();

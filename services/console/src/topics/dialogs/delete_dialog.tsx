@@ -7,8 +7,11 @@ import { FormDialog } from "../../ui/dialog";
 import { Notice } from "../../ui/states";
 import type { TopicDialogProps } from "./props";
 
-export function DeleteDialog({ topic, usage, onClose }: TopicDialogProps) {
+export function DeleteDialog({ topic, usage, isUsageComplete, onClose }: TopicDialogProps) {
   const readers = useLag(topic.name).data?.groups.map((group) => escaped(group.groupId)) ?? [];
+  const records = isUsageComplete
+    ? `${counted(usage.recordCount, "record")} (${bytes(usage.sizeBytes)})`
+    : "records";
   async function remove() {
     await visible(metadata.deleteTopic({ topicId: topic.topicId }));
     navigate(href("topics"));
@@ -22,10 +25,7 @@ export function DeleteDialog({ topic, usage, onClose }: TopicDialogProps) {
       submit={remove}
       onClose={onClose}
     >
-      <p>
-        This deletes the topic and its {counted(usage.recordCount, "record")} (
-        {bytes(usage.sizeBytes)}), and cannot be undone.
-      </p>
+      <p>This deletes the topic and its {records}, and cannot be undone.</p>
       {readers.length > 0 && <Notice tone="warning">It is read by {listed(readers)}.</Notice>}
     </FormDialog>
   );

@@ -5,5 +5,7 @@ import type { TopicUsage } from "@millstream/v1/monitoring_service_pb";
 export interface TopicDialogProps {
   topic: Topic;
   usage: TopicUsage;
+  /** False if `usage` lacks the figures of some brokers. */
+  isUsageComplete: boolean;
   onClose: () => void;
 }

@@ -3,7 +3,7 @@
 import type { Topic } from "@millstream/v1/metadata_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
-import { broker } from "../../api/clients";
+import { broker, metadata } from "../../api/clients";
 import { checkResults } from "../../api/failure";
 import { count, counted, sum } from "../../text/numbers";
 import { inputTime, zone } from "../../text/times";
@@ -45,7 +45,7 @@ export function TrimDialog({ topic, onClose }: TopicDialogProps) {
   const beforeMs = scope === "old" ? Date.parse(time) : undefined;
   const isComplete = beforeMs === undefined || beforeMs >= 0;
   const preview = useQuery({
-    queryKey: ["trim", topic.name, scope, time],
+    queryKey: ["trim", topic.topicId.join(), scope, time],
     queryFn: ({ signal }) => plan(topic, beforeMs, signal),
     enabled: isComplete,
     refetchInterval: false,
@@ -56,6 +56,8 @@ export function TrimDialog({ topic, onClose }: TopicDialogProps) {
   const deleted = sum(trimmed, (one) => one.beforeOffset - one.start);
 
   async function trim() {
+    // Records are deleted by the topic's name. This call fails if another topic now has that name.
+    await metadata.describeTopics({ topicIds: [topic.topicId] });
     const deletions = trimmed.map(({ partition, beforeOffset }) => ({
       topic: topic.name,
       partition,
