@@ -72,7 +72,7 @@ export function Nodes({ cluster, brokers, voters, atFault }: Props) {
   });
   const roles = (node: Node) =>
     node.roles.map((role) => NodeRole[role]?.toLowerCase()).join(", ") +
-    (node.nodeId === cluster.controllerId ? " (controller)" : "");
+    (node.nodeId === cluster.controllerId && !atFault.has(node.nodeId) ? " (controller)" : "");
   return (
     <Table
       name="nodes"

@@ -91,7 +91,7 @@ export function PartitionMap({ topic, usage }: { topic: Topic; usage: TopicUsage
       ),
     })),
     { title: "Offsets", numeric: true, minor: true, cell: offsets },
-    { title: "Size", numeric: true, sortKey: size, cell: (one) => bytes(size(one)) },
+    { title: "Size", numeric: true, minor: true, sortKey: size, cell: (one) => bytes(size(one)) },
   ];
   return (
     <Card title="Partitions">
