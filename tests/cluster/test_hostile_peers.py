@@ -171,7 +171,7 @@ def test_stock_pysyncobj_gets_no_answer_and_is_disconnected(target: QuorumTarget
     ("said", "plain"),
     [
         (b"\xff" * 65_536, NO_HTTP2),
-        (b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "which are sent with POST"),
+        (b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n", "which are sent with POST"),
         (b"\x80\x04\x95" + bytes(64), NO_HTTP2),
     ],
     ids=["noise", "HTTP/1.1", "pickle"],
