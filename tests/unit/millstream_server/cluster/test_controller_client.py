@@ -116,10 +116,12 @@ async def test_the_quorum_is_described_by_its_leader_or_by_a_node_that_knows_it(
     channels, client = client_of(*(node.address for node in nodes))
     nodes[0].quorum = public.DescribeQuorumResponse(term=1)  # just restarted
     nodes[1].quorum = public.DescribeQuorumResponse(term=2, leader_id=2)
-    nodes[1].quorum.nodes.add(node_id=2, address=nodes[1].address)
+    nodes[1].quorum.nodes.add(node_id=2, address=nodes[1].address, connected=True)
     assert (await client.describe_quorum()).quorum.term == 2
     nodes[1].quorum.nodes[0].address = "127.0.0.1:1"  # it leads, but does not respond
     assert (await client.describe_quorum()).quorum.leader_id == 2
+    nodes[1].quorum.nodes[0].connected = False  # the voter only remembers its leader
+    assert not (await client.describe_quorum()).quorum.HasField("leader_id")
     nodes[1].quorum = public.DescribeQuorumResponse(term=3)
     assert not (await client.describe_quorum()).quorum.HasField("leader_id")
     await channels.close()

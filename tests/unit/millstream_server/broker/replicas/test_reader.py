@@ -29,6 +29,8 @@ ALLOWED_FUNCTIONS = {
     "broker/replicas/push_queue.py": {"progress_unknown", "tell_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
     "kafka/partitions/fetching.py": {"_set_offsets"},
+    "broker/monitoring/own_usage.py": {"_describe"},
+    "broker/monitoring/topic_usage.py": {"_usage", "_describe_partition"},
 }
 
 
