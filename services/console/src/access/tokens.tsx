@@ -7,7 +7,7 @@ import { useState } from "react";
 import { security } from "../api/clients";
 import { escaped } from "../text/escapes";
 import { UNKNOWN } from "../text/numbers";
-import { dateTime } from "../text/times";
+import { DAY_MS, dateTime } from "../text/times";
 import { Button } from "../ui/button";
 import { Dialog, FormDialog } from "../ui/dialog";
 import { copy } from "../ui/export";
@@ -17,7 +17,6 @@ import { Loaded, Notice } from "../ui/states";
 import { FilterBox, Table, useFilter } from "../ui/table";
 import { GrantFields, grantedAcls } from "./grants";
 
-const DAY_MS = 86_400_000;
 const LIFETIMES = [
   [90 * DAY_MS, "In 90 days"],
   [DAY_MS, "In 1 day"],

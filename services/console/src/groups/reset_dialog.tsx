@@ -6,7 +6,7 @@ import { useState } from "react";
 import { coordinator } from "../api/clients";
 import { checkResults } from "../api/failure";
 import { count, counted, sum, UNKNOWN } from "../text/numbers";
-import { inputTime, zone } from "../text/times";
+import { HOUR_MS, inputTime, zone } from "../text/times";
 import { FormDialog } from "../ui/dialog";
 import { Input, Select } from "../ui/fields";
 import { Loaded, Notice } from "../ui/states";
@@ -19,7 +19,6 @@ const TARGETS = [
   ["last", "A number of records before the end"],
   ["offset", "An offset"],
 ] as const;
-const HOUR_MS = 3_600_000;
 
 type Target = (typeof TARGETS)[number][0];
 

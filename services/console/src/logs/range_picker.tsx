@@ -3,7 +3,7 @@
 import { useState } from "react";
 import { createPortal } from "react-dom";
 import type { Params } from "../route";
-import { inputTime, period as periodText, zone } from "../text/times";
+import { HOUR_MS, inputTime, period as periodText, zone } from "../text/times";
 import { Button } from "../ui/button";
 import { Dialog } from "../ui/dialog";
 import { Input, textOf } from "../ui/fields";
@@ -22,7 +22,6 @@ const PRESETS = new Map([
 ]);
 const CURRENT = "current";
 const CUSTOM = "custom";
-const HOUR_MS = 3_600_000;
 
 interface Props {
   spec: Spec;

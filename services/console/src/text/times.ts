@@ -2,6 +2,9 @@
 
 import { duration } from "./numbers";
 
+export const HOUR_MS = 3_600_000;
+export const DAY_MS = 24 * HOUR_MS;
+
 const MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
 const ZONE = new Intl.DateTimeFormat("en-US", { timeZoneName: "short" });
 

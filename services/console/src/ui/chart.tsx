@@ -3,7 +3,7 @@
 import { useEffect, useRef, useState } from "react";
 import uPlot from "uplot";
 import { useStore } from "../store";
-import { clock, dateTime, day, preciseClock } from "../text/times";
+import { clock, DAY_MS, dateTime, day, preciseClock } from "../text/times";
 import { color, theme } from "./theme";
 
 export interface Series {
@@ -39,7 +39,7 @@ function tickSteps(base: number): number[] {
 function tickText(ms: number, stepMs: number): string {
   if (stepMs < 1_000) return preciseClock(ms);
   if (stepMs < 60_000) return clock(ms);
-  return clock(ms) === "00:00:00" || stepMs >= 86_400_000 ? day(ms) : clock(ms).slice(0, 5);
+  return clock(ms) === "00:00:00" || stepMs >= DAY_MS ? day(ms) : clock(ms).slice(0, 5);
 }
 
 /** Stacked bars are drawn as running totals, the tallest first. */

@@ -1,9 +1,9 @@
 import { metadata, visible } from "../../api/clients";
 import { href, navigate } from "../../route";
+import { DAY_MS } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
 import { Input, pairsOf, Select, TextArea, textOf } from "../../ui/fields";
 
-const DAY_MS = 86_400_000;
 const RETENTIONS = [
   ["", "The cluster’s default"],
   [DAY_MS, "1 day"],

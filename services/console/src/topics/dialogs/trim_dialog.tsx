@@ -6,13 +6,11 @@ import { useState } from "react";
 import { broker, metadata } from "../../api/clients";
 import { checkResults } from "../../api/failure";
 import { count, counted, sum } from "../../text/numbers";
-import { inputTime, zone } from "../../text/times";
+import { DAY_MS, inputTime, zone } from "../../text/times";
 import { FormDialog } from "../../ui/dialog";
 import { Choice, Input } from "../../ui/fields";
 import { Loaded, Notice } from "../../ui/states";
 import type { TopicDialogProps } from "./props";
-
-const DAY_MS = 86_400_000;
 
 /** Returns for each partition its offsets, and the first offset to keep. */
 async function plan(
