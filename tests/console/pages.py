@@ -17,7 +17,7 @@ def address_of(cluster):
 
 
 def visit(page, path, **parameters):
-    """Load the console anew, at a path such as ``topics/orders``."""
+    """Load the console again, at a path such as ``topics/orders``."""
     query = urlencode(parameters, quote_via=quote)
     page.goto("about:blank")
     page.goto(f"/#/{path}?{query}" if query else f"/#/{path}")

@@ -1,4 +1,4 @@
-"""What the responses of the Kafka port show to a caller with few permissions, on several nodes."""
+"""The resources that the Kafka port shows to a caller with few permissions, on several nodes."""
 
 import struct
 import tracemalloc

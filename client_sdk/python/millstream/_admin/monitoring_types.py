@@ -137,7 +137,8 @@ class GroupLag:
 
 @dataclass(frozen=True, slots=True)
 class LagReport:
-    """Groups, sorted by id. ``failures`` names each coordinator whose groups are missing."""
+    """Groups, sorted by id. ``failures`` names each coordinator whose groups are missing or out of
+    date."""
 
     groups: tuple[GroupLag, ...]
     history_interval_ms: int

@@ -33,7 +33,7 @@ from millstream_server.runtime.web.statuses import Status
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
 _ONLY_POST = "this port serves gRPC, gRPC-Web, Connect and OTLP calls, which are sent with POST"
 _ALLOW = (b"allow", b"OPTIONS, POST")
-# What a browser requests when a person enters the node's address.
+# The paths that a browser requests when a person enters the node's address.
 _PAGE_LOAD = (b"/", b"/favicon.ico")
 _NO_CONSOLE = "This node does not serve the web console: set console.enable=true on a broker."
 _CONTENT_TYPES = (
