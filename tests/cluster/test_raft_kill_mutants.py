@@ -27,10 +27,15 @@ async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None
 
 async def test_acknowledged_writes_that_no_disk_holds_are_found(tmp_path: Path) -> None:
     command = mutant_command(write_the_journal_late)
-    for seed in range(1, 7):
+    ended_early = []
+    for seed in range(1, 11):
         campaign = Campaign(tmp_path / str(seed), seed=seed, command=command)
-        # The first one gives the topics time to reach the disks.
-        await campaign.run([VOTER] + [ALL] * 3, [])
+        try:
+            # The first round gives the topics time to reach the disks.
+            await campaign.run([VOTER] + [ALL] * 3, [])
+        except (RuntimeError, TimeoutError) as error:
+            # A voter that notices its own loss exits, and the histories are then never checked.
+            ended_early.append(error)
         if campaign.tally.broken:
             return
-    pytest.fail("not found")
+    pytest.fail(f"not found; runs that ended early: {ended_early}")
