@@ -8,6 +8,8 @@ decreases. ``decide_version.py`` decides when the controller raises it.
   ``RegisterNode``, and a marker that keeps older releases from reading snapshots and the Raft log.
 - Version 3 (release 0.3.0) adds credentials, ACLs and quotas, with the command ``ChangeSecurity``,
   and the owner of a request session.
+- Version 4 (release 0.3.0) adds named listeners to a node's registration, and changes of the
+  quorum's membership to the Raft log and its snapshots.
 """
 
 from collections.abc import Mapping
@@ -16,8 +18,12 @@ from collections.abc import Mapping
 FIRST_VERSION = 1
 #: The version that stores credentials, ACLs, quotas and the owners of request sessions.
 SECURITY_VERSION = 3
+#: The version that stores the named listeners of nodes.
+LISTENERS_VERSION = 4
+#: The version from which voters can be added, removed and moved.
+MEMBERSHIP_VERSION = 4
 #: The highest version that this software supports.
-LATEST_VERSION = 3
+LATEST_VERSION = 4
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
