@@ -81,6 +81,14 @@ kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUEN
 shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with the files in deploy/shippers: ONLY
 	@$(BIN)/python -m tools.shippers
 
+.PHONY: migration
+migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and compare every record and offset
+	@$(BIN)/python -m tools.migration
+
+.PHONY: ecosystem
+ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a node: ONLY
+	@$(BIN)/python -m tools.ecosystem
+
 .PHONY: test-unit
 test-unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit
@@ -170,6 +178,10 @@ raft-crash: setup ## Simulate a power failure at every file operation of a voter
 .PHONY: raft-kill
 raft-kill: setup ## Kill, pause and corrupt the voters of the metadata quorum: ROUNDS DAMAGES SEED
 	@$(BIN)/python -m tools.campaigns.raft.kill
+
+.PHONY: quorum-changes
+quorum-changes: setup ## Grow, shrink and replace the metadata quorum under load and faults: SEED
+	@$(BIN)/python -m tools.campaigns.raft.changes
 
 .PHONY: rolling-restart
 rolling-restart: setup ## Restart every node in turn under load, with brokers that must catch up: MEGABYTES RATE
