@@ -1,0 +1,2 @@
+# The default: three nodes with all roles.
+shape: combined

@@ -1,0 +1,100 @@
+{{/* Settings by their dotted names, as a JSON object of environment variables. */}}
+{{- define "millstream.variables" -}}
+{{- $variables := dict -}}
+{{- range $name, $value := . -}}
+  {{- if kindIs "slice" $value -}}
+    {{- $value = join "," $value -}}
+  {{- else if kindIs "float64" $value -}}
+    {{- /* Helm reads every number as a float, and would print 6.048e+08. */ -}}
+    {{- $value = int64 $value -}}
+  {{- end -}}
+  {{- $_ := set $variables (printf "MILLSTREAM_%s" ($name | upper | replace "." "__")) (toString $value) -}}
+{{- end -}}
+{{- toJson $variables -}}
+{{- end -}}
+
+{{/* The variables that all nodes share. */}}
+{{- define "millstream.sharedVariables" -}}
+{{- $brokers := include "millstream.workloadWith" (list . "broker") | fromJson -}}
+{{- /* The factors are explicit, so that a topic waits for its brokers instead of getting fewer replicas. */ -}}
+{{- $factor := min 3 (int $brokers.replicas) -}}
+{{- /* plaintext.allow is needed even with TLS, because the admin port never uses TLS. */ -}}
+{{- $settings := dict
+  "data.dir" "/var/lib/millstream"
+  "admin.listener" "0.0.0.0:9644"
+  "plaintext.allow" true
+  "log.format" "json"
+  "num.partitions" 3
+  "default.replication.factor" $factor
+  "offsets.topic.replication.factor" $factor
+-}}
+{{- include "millstream.variables" (mergeOverwrite $settings .Values.settings) -}}
+{{- end -}}
+
+{{/* The value of tls.client.auth. Takes (list GIVEN_VALUE AUTHENTICATION_MODE). */}}
+{{- define "millstream.clientAuth" -}}
+{{- first . | default (eq (last .) "required" | ternary "optional" "required") -}}
+{{- end -}}
+
+{{- define "millstream.authentication" -}}
+{{- .Values.auth.enabled | ternary .Values.auth.authentication "off" -}}
+{{- end -}}
+
+{{/*
+The settings that the chart derives for one StatefulSet, as a JSON object. Kubernetes expands each $(NAME) in them.
+Takes (list ROOT WORKLOAD).
+*/}}
+{{- define "millstream.workloadSettings" -}}
+{{- $root := first . -}}
+{{- $workload := last . -}}
+{{- $values := $root.Values -}}
+{{- $settings := dict
+  "node.id" (printf "%s$(POD_INDEX)" $workload.idPrefix)
+  "process.roles" $workload.roles
+  "listeners" (list "0.0.0.0:9092")
+  "advertised.listeners" (list (printf "$(POD_NAME).%s.$(POD_NAMESPACE).svc:9092" $workload.name))
+-}}
+{{- if and $values.kafka.enabled $workload.hasClients -}}
+  {{- $_ := set $settings "kafka.listener" (list "0.0.0.0:9093") -}}
+{{- end -}}
+{{- if and $values.console.enabled (has "broker" $workload.roles) -}}
+  {{- $origins := $values.console.origins -}}
+  {{- range include "millstream.bootstrapNames" $root | fromJsonArray -}}
+    {{- $origins = append $origins (printf "%s://%s:9092" ($values.tls.enabled | ternary "https" "http") .) -}}
+  {{- end -}}
+  {{- if and $values.external.enabled (include "millstream.externalHost" (list $root "")) -}}
+    {{- $origins = append $origins (printf "%s://%s" ($values.external.tls.enabled | ternary "https" "http") (include "millstream.externalBootstrap" (list $root 0))) -}}
+  {{- end -}}
+  {{- $_ := merge $settings (dict "console.enable" true "console.origins" $origins) -}}
+{{- end -}}
+{{- if $values.tls.enabled -}}
+  {{- $_ := merge $settings (dict
+    "tls.certificate.file" "/etc/millstream/tls/$(POD_NAME).crt"
+    "tls.key.file" "/etc/millstream/tls/$(POD_NAME).key"
+    "tls.ca.file" (empty $values.tls.existingSecret | ternary "/etc/millstream/tls/$(POD_NAME).ca.crt" "/etc/millstream/tls/ca.crt")
+    "tls.client.auth" (include "millstream.clientAuth" (list $values.tls.clientAuth (include "millstream.authentication" $root)))
+  ) -}}
+{{- end -}}
+{{- with $values.auth -}}
+  {{- if .enabled -}}
+    {{- $_ := merge $settings (dict "authentication.mode" .authentication "authorization.mode" .authorization) -}}
+    {{- if .adminTokenSecret }}{{ $_ = set $settings "admin.token.file" "/etc/millstream/admin/token" }}{{ end -}}
+    {{- if .clusterSecret }}{{ $_ = set $settings "cluster.secret.file" "/etc/millstream/cluster/secret" }}{{ end -}}
+    {{- if .superUsers }}{{ $_ = set $settings "super.users" (join ";" .superUsers | replace "$" "$$") }}{{ end -}}
+    {{- if .allowPlaintextCredentials }}{{ $_ = set $settings "plaintext.credentials.allow" true }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- if and $values.external.enabled $workload.hasClients -}}
+  {{- range $name, $value := include "millstream.externalSettings" . | fromJson -}}
+    {{- $_ := set $settings $name (append (get $settings $name | default list) $value) -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $settings -}}
+{{- end -}}
+
+{{/* The names of the bootstrap Service inside Kubernetes, as a JSON list. */}}
+{{- define "millstream.bootstrapNames" -}}
+{{- $name := include "millstream.fullname" . -}}
+{{- $local := printf "%s.%s" $name .Release.Namespace -}}
+{{- toJson (list $name $local (printf "%s.svc" $local) (printf "%s.svc.%s" $local .Values.clusterDomain)) -}}
+{{- end -}}

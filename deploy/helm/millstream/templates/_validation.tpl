@@ -1,0 +1,179 @@
+{{/*
+The combinations of values that cannot work, one line for each. values.schema.json checks each value by itself. These rules are
+here because a schema cannot explain an error.
+*/}}
+{{- define "millstream.valueProblems" -}}
+{{- $values := .Values -}}
+{{- $workloads := include "millstream.workloads" . | fromJsonArray -}}
+
+{{- range eq $values.shape "separate" | ternary (list "node") (list "metadata" "broker" "coordinator") }}
+  {{- if get $values . }}
+The values under {{ . }} have no effect in the shape {{ $values.shape }}. Use {{ eq . "node" | ternary "metadata, broker and coordinator" "node" }}, or change the shape.
+  {{- end }}
+{{- end }}
+{{- $first := first $workloads }}
+{{- if and (eq $values.shape "single") (ne (int $first.replicas) 1) }}
+The shape single has one pod, but node.replicas is {{ $first.replicas }}.
+{{- else if and (eq $values.shape "combined") (lt (int $first.replicas) 3) }}
+The shape combined needs at least three pods, but node.replicas is {{ $first.replicas }}.
+{{- end }}
+
+{{- $owners := dict
+  "^(node\\.id|process\\.roles|controller\\.quorum\\.voters|data\\.dir|admin\\.listener|plaintext\\.allow)$" "shape"
+  "^cluster\\.id$" "clusterId"
+  "^((advertised\\.)?listeners|listener\\.name\\..*)$" "external"
+  "^kafka\\.(advertised\\.)?listener$" "kafka and external"
+  "^console\\." "console"
+  "^tls\\.(.*\\.file|client\\.auth|enable)$" "tls"
+  "^(authentication\\.mode|authorization\\.mode|super\\.users|admin\\.token\\.file|cluster\\.secret\\.file|plaintext\\.credentials\\.allow)$" "auth"
+}}
+{{- range $workload := $workloads }}
+  {{- $settings := mergeOverwrite (deepCopy $values.settings) (.settings | default dict) }}
+  {{- range $name, $_ := $settings }}
+    {{- range $pattern, $owner := $owners }}
+      {{- if regexMatch $pattern $name }}
+The chart derives the setting {{ $name }} from {{ $owner }}. Remove it from settings.
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and $values.spread.zoneAsRack (hasKey $settings "broker.rack") }}
+Set either spread.zoneAsRack or the setting broker.rack.
+  {{- end }}
+  {{- $needed := add 15 (div (add 999 (get $settings "shutdown.timeout.ms" | default 30000 | int64)) 1000) }}
+  {{- if lt (int64 .terminationGracePeriodSeconds) $needed }}
+{{ .component }}.terminationGracePeriodSeconds must be at least {{ $needed }}, which is shutdown.timeout.ms plus 15 seconds.
+  {{- end }}
+  {{- $brokers := (include "millstream.workloadWith" (list $ "broker") | fromJson).replicas }}
+  {{- range list "default.replication.factor" "offsets.topic.replication.factor" }}
+    {{- if gt (get $settings . | int) (int $brokers) }}
+The setting {{ . }} is higher than the number of brokers, which is {{ $brokers }}.
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- with $values.tls }}
+  {{- if and (not .enabled) (or .existingSecret .clientAuth .certManager.issuerRef .certManager.extraDnsNames) }}
+The values under tls have no effect without tls.enabled=true.
+  {{- else if and .existingSecret (or .certManager.issuerRef .certManager.extraDnsNames) }}
+Set either tls.existingSecret or tls.certManager.
+  {{- end }}
+  {{- if le (.certManager.duration | trimSuffix "h" | int) (.certManager.renewBefore | trimSuffix "h" | int) }}
+tls.certManager.renewBefore must be shorter than tls.certManager.duration.
+  {{- end }}
+{{- end }}
+
+{{- with $values.auth }}
+  {{- if not .enabled }}
+    {{- if or .adminTokenSecret .clusterSecret .superUsers .allowPlaintextCredentials }}
+The values under auth have no effect without auth.enabled=true.
+    {{- end }}
+  {{- else }}
+    {{- if not (or .adminTokenSecret .superUsers) }}
+auth needs an administrator. Set auth.adminTokenSecret or auth.superUsers.
+    {{- end }}
+    {{- if not (or $values.tls.enabled .clusterSecret (eq $values.shape "single")) }}
+With auth, nodes must identify each other. Set tls.enabled=true or auth.clusterSecret.
+    {{- end }}
+    {{- if not (or $values.tls.enabled .allowPlaintextCredentials (eq .authentication "optional")) }}
+Without TLS, clients inside Kubernetes cannot log in. Set tls.enabled=true or auth.allowPlaintextCredentials=true.
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if and $values.console.origins (not $values.console.enabled) }}
+console.origins has no effect without console.enabled=true.
+{{- end }}
+{{- if and $values.spread.zoneAsRack (semverCompare "<1.35.0-0" .Capabilities.KubeVersion.Version) }}
+spread.zoneAsRack needs Kubernetes 1.35 or later, which labels each pod with its zone.
+{{- end }}
+{{- if not (or $values.serviceAccount.create $values.serviceAccount.name) }}
+Set serviceAccount.name, because serviceAccount.create is false.
+{{- end }}
+{{- with $values.maintenance.replaceLostDisk }}
+  {{- if or (eq $values.shape "single") (not (contains (printf "@%s." .) (include "millstream.voters" $))) }}
+maintenance.replaceLostDisk must name the pod of one of several metadata nodes, but it is {{ . }}.
+  {{- end }}
+{{- end }}
+{{- if $values.external.enabled }}
+  {{- include "millstream.externalProblems" . }}
+{{- end }}
+{{- end -}}
+
+{{- define "millstream.externalProblems" -}}
+{{- $values := .Values -}}
+{{- $authentication := include "millstream.externalAuthentication" . -}}
+{{- with $values.external }}
+  {{- if eq .type "LoadBalancer" }}
+    {{- if not .loadBalancer.domain }}
+Set external.loadBalancer.domain, because each pod must know its external name before its load balancer exists.
+    {{- end }}
+    {{- if .nodePort.host }}
+external.nodePort.host has no effect with external.type=LoadBalancer.
+    {{- end }}
+  {{- else }}
+    {{- if or .loadBalancer.domain .loadBalancer.className .loadBalancer.sourceRanges }}
+The values under external.loadBalancer have no effect with external.type=NodePort.
+    {{- end }}
+    {{- if and .tls.enabled (not .nodePort.host) }}
+Set external.nodePort.host, because clients need a name that they can verify in the certificate.
+    {{- end }}
+    {{- if and (eq $values.shape "separate") (gt (dig "replicas" 0 ($values.broker | default dict) | int) 49) }}
+With external.type=NodePort, there are ports for at most 49 brokers.
+    {{- end }}
+  {{- end }}
+  {{- if and .tls.enabled (not (or $values.tls.enabled .tls.existingSecret)) }}
+The external listener needs a certificate. Set tls.enabled=true or external.tls.existingSecret.
+  {{- else if and (not .tls.enabled) (or .tls.existingSecret .tls.clientAuth) }}
+The values under external.tls have no effect without external.tls.enabled=true.
+  {{- end }}
+  {{- if and (ne $authentication "off") (not $values.auth.enabled) }}
+external.authentication={{ $authentication }} needs auth.enabled=true.
+  {{- else if and (eq $authentication "off") $values.auth.enabled (ne $values.auth.authorization "off") }}
+external.authentication=off needs auth.authorization=off, because ACLs apply to all listeners.
+  {{- else if and (eq $authentication "required") (not (or .tls.enabled $values.auth.allowPlaintextCredentials)) }}
+Without TLS, external clients cannot log in. Set external.tls.enabled=true or auth.allowPlaintextCredentials=true.
+  {{- end }}
+  {{- $identifies := or (eq $authentication "required") (eq (include "millstream.externalClientAuth" $) "required") }}
+  {{- if not (or .allowInsecure (and .tls.enabled $identifies)) }}
+The external listener must use TLS, and require credentials or client certificates. On a trusted network, set external.allowInsecure=true.
+  {{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* The changes that would harm the installed cluster, one line for each. `helm template` finds no objects, and so no problems. */}}
+{{- define "millstream.upgradeProblems" -}}
+{{- $name := printf "%s-identity" (include "millstream.fullname" .) -}}
+{{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
+  {{- $isOwn := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name }}
+  {{- if and $isOwn .immutable (dig "data" "MILLSTREAM_CONTROLLER__QUORUM__VOTERS" "" .) }}
+    {{- $voters := .data.MILLSTREAM_CONTROLLER__QUORUM__VOTERS }}
+    {{- $restart := printf "To start again without the data, uninstall the release, and delete its volume claims and the ConfigMap %s." .metadata.name }}
+    {{- if ne .metadata.name $name }}
+fullnameOverride cannot be changed, because the renamed pods would start with empty volumes. {{ $restart }}
+    {{- else if ne $voters (include "millstream.voters" $) }}
+The shape and the number of metadata nodes cannot be changed. The volumes of this release belong to the voters {{ $voters }}. {{ $restart }}
+    {{- else if ne .data.MILLSTREAM_CLUSTER__ID (include "millstream.clusterId" $) }}
+clusterId cannot be changed. The volumes of this release belong to the cluster {{ .data.MILLSTREAM_CLUSTER__ID }}. {{ $restart }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- range $workload := include "millstream.workloads" . | fromJsonArray }}
+  {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace .name).spec }}
+    {{- if and (has "broker" $workload.roles) (lt (int $workload.replicas) (int .replicas)) (not $.Values.maintenance.allowScaleDown) }}
+Going from {{ .replicas }} to {{ $workload.replicas }} brokers loses the replicas on the last pods. Run `millstream broker decommission` for them, and then set maintenance.allowScaleDown=true.
+    {{- end }}
+    {{- $hasTls := false }}
+    {{- range .template.spec.volumes }}
+      {{- $hasTls = or $hasTls (eq .name "tls") }}
+    {{- end }}
+    {{- if ne $hasTls $.Values.tls.enabled }}
+A rolling update cannot change tls.enabled, because nodes with and without TLS cannot connect. Stop the cluster first with `kubectl delete statefulset --namespace {{ $.Release.Namespace }} --selector app.kubernetes.io/instance={{ $.Release.Name }} --cascade=foreground`, which keeps its data.
+    {{- end }}
+    {{- range .volumeClaimTemplates }}
+      {{- if ne (.spec.storageClassName | default "") ($workload.storage.className | default "") }}
+{{ $workload.component }}.storage.className cannot be changed, because existing volumes keep their class.
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end -}}

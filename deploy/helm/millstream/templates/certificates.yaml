@@ -1,0 +1,78 @@
+{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) }}
+{{- $name := include "millstream.fullname" . }}
+{{- $manager := .Values.tls.certManager }}
+{{- $external := .Values.external }}
+{{- $servesOutside := and $external.enabled $external.tls.enabled (not $external.tls.existingSecret) }}
+{{- if not $manager.issuerRef }}
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  {{- include "millstream.metadata" (list . (printf "%s-self-signed" $name)) | nindent 2 }}
+spec:
+  selfSigned: {}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  {{- include "millstream.metadata" (list . (printf "%s-ca" $name)) | nindent 2 }}
+spec:
+  secretName: {{ $name }}-ca
+  isCA: true
+  commonName: {{ $name }} CA
+  duration: 87600h
+  privateKey:
+    algorithm: ECDSA
+    size: 256
+    {{- /* With a new key, the nodes would reject each other until all their certificates were renewed. */}}
+    rotationPolicy: Never
+  issuerRef:
+    name: {{ $name }}-self-signed
+---
+apiVersion: cert-manager.io/v1
+kind: Issuer
+metadata:
+  {{- include "millstream.metadata" (list . (printf "%s-ca" $name)) | nindent 2 }}
+spec:
+  ca:
+    secretName: {{ $name }}-ca
+{{- end }}
+{{- range $workload := include "millstream.workloads" . | fromJsonArray }}
+{{- range $index := until (int .replicas) }}
+{{- $pod := printf "%s-%d" $workload.name $index }}
+{{- $host := printf "%s.%s.%s.svc" $pod $workload.name $.Release.Namespace }}
+{{- $names := list (printf "node-%s%d.%s.millstream.internal" $workload.idPrefix $index (include "millstream.clusterId" $)) $host (printf "%s.%s" $host $.Values.clusterDomain) }}
+{{- if and $servesOutside $workload.hasClients }}
+  {{- $names = append $names (include "millstream.externalHost" (list $ $pod)) }}
+{{- end }}
+{{- if has "broker" $workload.roles }}
+  {{- $names = concat $names (include "millstream.bootstrapNames" $ | fromJsonArray) $manager.extraDnsNames }}
+  {{- if $servesOutside }}
+    {{- $names = append $names (include "millstream.externalHost" (list $ "")) }}
+  {{- end }}
+  {{- if $.Values.console.enabled }}
+    {{- /* For kubectl port-forward. */}}
+    {{- $names = append $names "localhost" }}
+  {{- end }}
+{{- end }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  {{- include "millstream.metadata" (list $ $pod) | nindent 2 }}
+spec:
+  secretName: {{ $pod }}-tls
+  commonName: {{ $pod }}
+  dnsNames:
+    {{- uniq $names | toYaml | nindent 4 }}
+  usages: ["digital signature", "server auth", "client auth"]
+  duration: {{ $manager.duration }}
+  renewBefore: {{ $manager.renewBefore }}
+  privateKey:
+    algorithm: ECDSA
+    size: 256
+    rotationPolicy: Always
+  issuerRef:
+    {{- $manager.issuerRef | default (dict "name" (printf "%s-ca" $name)) | toYaml | nindent 4 }}
+{{- end }}
+{{- end }}
+{{- end }}

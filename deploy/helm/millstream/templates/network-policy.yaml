@@ -1,0 +1,38 @@
+{{- if .Values.networkPolicy.enabled -}}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "millstream.metadata" (list . (include "millstream.fullname" .)) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "millstream.selector" . | nindent 6 }}
+  policyTypes: ["Ingress"]
+  ingress:
+    - ports:
+        - port: grpc
+        {{- if .Values.kafka.enabled }}
+        - port: kafka
+        {{- end }}
+      from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels:
+              millstream-client: "true"
+        {{- with .Values.networkPolicy.extraClients }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    - ports:
+        - port: admin
+      {{- with .Values.networkPolicy.scrapers }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- if .Values.external.enabled }}
+    - ports:
+        - port: external-grpc
+        {{- if .Values.kafka.enabled }}
+        - port: external-kafka
+        {{- end }}
+    {{- end }}
+{{- end }}

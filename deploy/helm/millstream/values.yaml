@@ -1,0 +1,183 @@
+# The shape cannot be changed after the installation.
+#   single:   one pod with all roles, for development. Configure it under `node`.
+#   combined: three pods with all roles. Configure them under `node`.
+#   separate: a StatefulSet for each role. Configure them under `metadata`, `broker` and `coordinator`.
+shape: combined
+
+# The values of each StatefulSet. These are the keys and their defaults:
+#
+#                                   node           metadata   broker   coordinator
+#   replicas                        3 (single: 1)  3          3        2
+#   storage.size                    64Gi           8Gi        64Gi     (no volume)
+#   storage.className               the default storage class
+#   resources                       250m CPU, and the following memory
+#     requests.memory               1Gi            512Mi      1Gi      512Mi
+#     limits.memory                 3Gi            1Gi        2Gi      1Gi
+#   terminationGracePeriodSeconds   120            90         120      90
+#
+# `settings` and `extraEnv` add to the top-level values with these names. `nodeSelector`, `tolerations` and `affinity` replace them.
+# In the shape combined, the pods after the first three are brokers and coordinators, but not metadata nodes.
+node: {}
+metadata: {}
+broker: {}
+coordinator: {}
+
+# The prefix of all object names. Empty: RELEASE-millstream, or RELEASE if it contains "millstream".
+fullnameOverride: ""
+# The setting cluster.id, which cannot be changed after the installation. Empty: the prefix of the object names.
+clusterId: ""
+# The DNS domain of the Kubernetes cluster, for the names in certificates.
+clusterDomain: cluster.local
+
+image:
+  repository: millstream
+  # Empty: the chart's appVersion.
+  tag: ""
+  # sha256:…, which takes precedence over the tag.
+  digest: ""
+  # Empty: Kubernetes' default.
+  pullPolicy: ""
+imagePullSecrets: []
+
+# Node settings by their dotted names, such as `log.retention.ms: 86400000`. A change starts a rolling update.
+settings: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+kafka:
+  # Open port 9093 of brokers and coordinators for Kafka clients.
+  enabled: false
+
+console:
+  # Serve the web console on the gRPC port of the brokers.
+  enabled: false
+  # Origins at which browsers open the console, such as https://logs.example.com. The names of the chart's Services need no entry.
+  origins: []
+
+tls:
+  # Use TLS between nodes and for clients. cert-manager issues the certificates, unless existingSecret is set.
+  enabled: false
+  # Whether clients need a certificate: required or optional. Empty: optional if auth requires credentials, and otherwise required.
+  clientAuth: ""
+  # A Secret with the keys ca.crt and, for each pod, POD.crt and POD.key.
+  existingSecret: ""
+  certManager:
+    # The name, kind and group of a private issuer that fills in ca.crt. Empty: the chart creates a CA for this release.
+    issuerRef: {}
+    duration: 2160h
+    # Longer than the 14 days after which the alert MillstreamCertificateExpires fires.
+    renewBefore: 720h
+    # Further names in the certificates of the brokers.
+    extraDnsNames: []
+
+auth:
+  enabled: false
+  # required or optional
+  authentication: required
+  # enforce, audit or "off" (in quotes)
+  authorization: enforce
+  # A Secret whose key `token` holds the admin token.
+  adminTokenSecret: ""
+  # A Secret whose key `secret` holds the cluster secret. Several nodes need it without TLS, and SCRAM should have it.
+  clusterSecret: ""
+  # Principals to which ACLs do not apply, each as User:NAME.
+  superUsers: []
+  # Accept passwords and tokens on listeners without TLS.
+  allowPlaintextCredentials: false
+
+# A second listener for clients outside Kubernetes, with a Service for each broker and coordinator and one for bootstrapping.
+external:
+  enabled: false
+  # LoadBalancer or NodePort
+  type: LoadBalancer
+  loadBalancer:
+    # Clients bootstrap from PREFIX.DOMAIN, and then connect to POD.DOMAIN, at port 9092 (gRPC) or 9093 (Kafka).
+    domain: ""
+    className: ""
+    sourceRanges: []
+  nodePort:
+    # A DNS name that leads to Kubernetes nodes. Empty: each pod advertises the IP address of its host, which rules out TLS.
+    host: ""
+    # The gRPC port for bootstrapping. Broker N has first + 2 + 2N, and coordinator N has first + 100 + 2N. Kafka's ports are one higher.
+    first: 31000
+  # Annotations of all external Services.
+  annotations: {}
+  tls:
+    enabled: true
+    # As tls.clientAuth.
+    clientAuth: ""
+    # A Secret of the type kubernetes.io/tls, with a certificate for all external names. Empty: the nodes' own certificates.
+    existingSecret: ""
+  # required, optional or "off" (in quotes). Empty: required if auth is enabled, and otherwise off.
+  authentication: ""
+  # Allow an external listener without TLS, or one that admits clients with neither credentials nor a certificate.
+  allowInsecure: false
+
+monitoring:
+  # These two need the Prometheus operator. Set the labels that your Prometheus selects.
+  podMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  # The rules cover all clusters that Prometheus scrapes, so enable them in only one release.
+  rules:
+    enabled: false
+    labels: {}
+  # A ConfigMap for each Grafana dashboard, with the label that Grafana's sidecar looks for.
+  dashboards:
+    enabled: false
+    labels:
+      grafana_dashboard: "1"
+    annotations: {}
+
+networkPolicy:
+  # Admit clients only from this namespace, and from namespaces with the label millstream-client=true.
+  enabled: true
+  # Further NetworkPolicy peers that may connect as clients.
+  extraClients: []
+  # The peers that may connect to the admin port, which serves metrics without authentication. Empty: all.
+  scrapers: []
+
+podDisruptionBudget:
+  # Let Kubernetes evict only one pod of each StatefulSet at a time.
+  enabled: true
+
+# How the pods of each StatefulSet are spread: none, preferred or required.
+spread:
+  hosts: preferred
+  # Use this only if all Kubernetes nodes have the label topology.kubernetes.io/zone.
+  zones: none
+  # Use each pod's zone as its broker.rack, so that a partition's replicas are in different zones. Needs Kubernetes 1.35.
+  zoneAsRack: false
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+serviceAccount:
+  create: true
+  # Empty: the prefix of the object names.
+  name: ""
+  annotations: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  fsGroup: 10001
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: ["ALL"]
+
+# Set these for one upgrade only.
+maintenance:
+  # Allow fewer brokers than before. Decommission the brokers first, or their replicas are lost.
+  allowScaleDown: false
+  # The name of a metadata node's pod that lost its disk, and may format a new one.
+  replaceLostDisk: ""
