@@ -25,6 +25,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have replicas that are down or lag behind their leader."
           action: "Find the replicas with `millstream topic describe` or the dashboard panel \"ISR lag in seconds\"."
+      - alert: MillstreamLowRedundancy
+        expr: max by (cluster) (millstream_low_replication_partitions + millstream_rack_imbalance_partitions) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Some partitions have fewer replicas, or are spread over fewer racks, than the cluster allows."
+          action: "Run `millstream cluster health`, which names the topics and the command that fixes them."
       - alert: MillstreamNoController
         expr: (sum by (cluster) (millstream_active_controller) or 0 * count by (cluster) (millstream_build_info)) != 1
         for: 1m

@@ -38,6 +38,20 @@ tests:
       - {eval_time: 18m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamReplicaLag"}', value: 1}]}
       - {eval_time: 21m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamLowRedundancy, for too few replicas and then for their racks
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_low_replication_partitions{cluster="a",instance="one"}', values: "0x4 3x69 0x90"}
+      - {series: 'millstream_rack_imbalance_partitions{cluster="a",instance="one"}', values: "0x79 2x69 0x15"}
+    promql_expr_test:
+      - {eval_time: 60m, expr: *firing, exp_samples: []}
+      - {eval_time: 70m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamLowRedundancy"}', value: 1}]}
+      - {eval_time: 77m, expr: *firing, exp_samples: []}
+      - {eval_time: 145m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamLowRedundancy"}', value: 1}]}
+      - {eval_time: 155m, expr: *firing, exp_samples: []}
+
   - name: MillstreamNoController, whether the metadata nodes are idle or gone
     interval: 1m
     input_series:

@@ -3,7 +3,6 @@
 Like ``decide.py``, this module has only pure functions.
 """
 
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -11,7 +10,7 @@ from millstream_metadata import reassignments, topic_config
 from millstream_metadata.decide_elections import set_error
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
-from millstream_metadata.placement import Placer, check_takes_replicas
+from millstream_metadata.placement import Placer, check_takes_replicas, keep_replicas
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -36,7 +35,7 @@ def alter_partition_reassignments(
     reply = pb.ExecuteResponse()
     reply.alter_partition_reassignments.SetInParent()
     commands: list[command_pb.MetadataCommand] = []
-    placers = Placer(image), Placer(image, available=False)
+    placer = Placer.of(image)
     seen: set[tuple[bytes, int]] = set()
     for wanted in body.partitions:
         result = reply.alter_partition_reassignments.results.add(
@@ -47,7 +46,7 @@ def alter_partition_reassignments(
             if (wanted.topic_id, wanted.partition) in seen:
                 raise ServiceError(Reason.INVALID_REQUEST, "the partition is named twice")
             seen.add((wanted.topic_id, wanted.partition))
-            target, found = _alteration(image, topic, partition, wanted, placers, defaults)
+            target, found = _alteration(image, topic, partition, wanted, placer, defaults)
         except ServiceError as refused:
             set_error(result, refused)
             continue
@@ -115,12 +114,12 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
             # A move to a broker that is down makes no progress, and must not block the others.
             elif any(image.nodes[one].may_lead for one in partition.adding):
                 moving += 1
-    placer = Placer(image)
+    placer = Placer.of(image)
     commands: list[command_pb.MetadataCommand] = []
     for topic, partition in waiting:
         if moving + len(commands) >= ongoing_max:
             break
-        target = _without(partition, leaving, placer)
+        target = _without(image, partition, leaving, placer)
         if target is None:
             continue
         # A partition that cannot move now must not stop the others.
@@ -130,16 +129,14 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
 
 
 def _without(
-    partition: PartitionState, leaving: set[int], placer: Placer
+    image: Image, partition: PartitionState, leaving: set[int], placer: Placer
 ) -> tuple[int, ...] | None:
-    """The target with each leaving broker replaced, in the same order; None if there are not enough
-    other brokers."""
+    """The target with each leaving broker replaced, in the same order. None if there are not enough
+    other brokers, or if the partition has to wait for a broker that is down."""
     kept = [one for one in partition.target if one not in leaving]
     count = len(partition.target) - len(kept)
-    if len(placer.loads) < count:
-        return None
     taken = placer.take(kept, count)
-    if len(taken) < count:
+    if sum(image.nodes[one].may_lead for one in taken) < count:
         return None
     fresh = iter(taken)
     return tuple(next(fresh) if one in leaving else one for one in partition.target)
@@ -150,7 +147,7 @@ def _alteration(
     topic: TopicState,
     partition: PartitionState,
     wanted: Any,
-    placers: Sequence[Placer],
+    placer: Placer,
     defaults: ClusterDefaults,
 ) -> tuple[tuple[int, ...], Commands]:
     """The replicas after the move, and the command that starts it. Raises ServiceError."""
@@ -167,20 +164,18 @@ def _alteration(
         return after.target, (command_pb.MetadataCommand(cancel_reassignment=command),)
     target = tuple(wanted.replica_ids)
     if not target:
-        target = _with_factor(partition, wanted.replication_factor, placers)
+        target = _with_factor(image, partition, wanted.replication_factor, placer)
     for node_id in target:
         check_takes_replicas(image, node_id, has_one=node_id in partition.replicas)
     return target, _begun(image, topic, partition, target, defaults)
 
 
 def _with_factor(
-    partition: PartitionState, factor: int, placers: Sequence[Placer]
+    image: Image, partition: PartitionState, factor: int, placer: Placer
 ) -> tuple[int, ...]:
-    # When the replication factor decreases, prefer to keep the replicas in the ISR.
-    ranked = sorted(partition.target, key=lambda one: one not in partition.isr)
-    target = sorted(ranked[:factor], key=partition.target.index)
-    for placer in placers:
-        target += placer.take(target, factor - len(target))
+    racks = {one: image.nodes[one].rack for one in partition.target}
+    target = keep_replicas(partition.target, partition.isr, factor, racks)
+    target += placer.take(target, factor - len(target))
     if len(target) < factor:
         raise ServiceError(
             Reason.INVALID_REPLICATION_FACTOR,

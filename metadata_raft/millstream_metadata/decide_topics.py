@@ -17,12 +17,8 @@ from typing import Any
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
-from millstream_metadata.placement import (
-    Placer,
-    broker_loads,
-    check_takes_replicas,
-    place_partitions,
-)
+from millstream_metadata.placement import broker_loads, check_takes_replicas, place_partitions
+from millstream_metadata.redundancy import automatic_factor
 from millstream_metadata.stored_configs import as_set
 from millstream_metadata.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
@@ -31,8 +27,6 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Keep the newest record of each key, as Kafka does for its topic of committed offsets.
 OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "compact"})
-# Replicas of a topic if neither the request nor the configuration gives a number.
-_AUTOMATIC_FACTOR = 3
 
 # The replicas that a client chose for each new partition. None means that they are placed by load
 # and rack.
@@ -287,7 +281,7 @@ def default_factor(image: Image, configured: int) -> int:
     """Return the replication factor for a request that gives none. It is the configured value, or
     else three, or the number of brokers if there are fewer. Brokers that are down count, because
     they will come back."""
-    return configured or max(1, min(_AUTOMATIC_FACTOR, _broker_count(image)))
+    return configured or automatic_factor(_broker_count(image))
 
 
 def _check_partition_count(image: Image, count: int, known: int, defaults: ClusterDefaults) -> None:
@@ -312,7 +306,7 @@ def _placed(
         _check_chosen(image, chosen, count, factor)
         return list(chosen)
     loads = broker_loads(image)
-    if not loads:
+    if not any(load.available for load in loads):
         raise ServiceError(
             Reason.LEADER_NOT_AVAILABLE, "no broker is available for the partitions; try again"
         )
@@ -323,10 +317,7 @@ def _placed(
         )
     known = topic.partitions if topic is not None else ()
     leaders = Counter(partition.replicas[0] for partition in known)
-    placed = place_partitions(loads, count, min(factor, len(loads)), topic_leaders=leaders)
-    if factor > len(loads):
-        down = Placer(image, available=False)
-        placed = [(*replicas, *down.take(replicas, factor - len(loads))) for replicas in placed]
+    placed = place_partitions(loads, count, factor, topic_leaders=leaders)
     return [command_pb.ReplicaAssignment(replica_ids=replicas) for replicas in placed]
 
 

@@ -11,6 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_metadata.image import Image, NodeState, ShardLease
+from millstream_metadata.redundancy import crowding, crowding_beside, spreading_moves
 from millstream_protocol.errors import Reason, ServiceError
 
 # Topic and number of a partition.
@@ -26,11 +27,12 @@ class BrokerLoad(Struct, frozen=True):
     # replicas.
     leaders: int
     replicas: int
+    # False if the broker is down, is stopping or has a failed disk.
+    available: bool = True
 
 
-def broker_loads(image: Image, *, available: bool = True) -> list[BrokerLoad]:
-    """The brokers that may take replicas, by node id: those that can lead now or, if not
-    ``available``, those that are down, stopping or have a failed disk. Walks the whole image."""
+def broker_loads(image: Image) -> list[BrokerLoad]:
+    """The brokers that may take replicas, by node id. Walks the whole image."""
     leaders: Counter[int] = Counter()
     replicas: Counter[int] = Counter()
     for topic in image.topics.values():
@@ -39,9 +41,9 @@ def broker_loads(image: Image, *, available: bool = True) -> list[BrokerLoad]:
             for node_id in partition.replicas:
                 replicas[node_id] += 1
     return [
-        BrokerLoad(node_id, node.rack, leaders[node_id], replicas[node_id])
+        BrokerLoad(node_id, node.rack, leaders[node_id], replicas[node_id], node.may_lead)
         for node_id, node in sorted(image.nodes.items())
-        if node.takes_replicas and node.may_lead == available
+        if node.takes_replicas
     ]
 
 
@@ -59,71 +61,117 @@ def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -
         )
 
 
+class Placer:
+    """Chooses brokers for replicas. Each choice counts towards the broker's load."""
+
+    def __init__(self, loads: Sequence[BrokerLoad], racks: Mapping[int, str]) -> None:
+        """``racks`` must include every broker that has a replica, even if it takes no new ones."""
+        self._loads = loads
+        self._racks = racks
+        self.replicas = Counter({load.node_id: load.replicas for load in loads})
+
+    @classmethod
+    def of(cls, image: Image) -> "Placer":
+        """Create a placer for the brokers of an image."""
+        return cls(broker_loads(image), {one: node.rack for one, node in image.nodes.items()})
+
+    def take(self, kept: Sequence[int], count: int) -> list[int]:
+        """Choose ``count`` more brokers for a partition with replicas on ``kept``, or fewer if
+        there are not enough.
+
+        The spread over racks comes first, because a placement outlasts an outage: a broker that is
+        down is chosen if no available broker spreads the partition as well. Among equals, the
+        broker with the fewest replicas is chosen.
+        """
+        chosen = list(kept)
+        for _ in range(count):
+            used = tuple([self._racks[one] for one in chosen])
+            ranks = [self._rank(load, used) for load in self._loads if load.node_id not in chosen]
+            if not ranks:
+                break
+            best = min(ranks)[-1]
+            self.replicas[best] += 1
+            chosen.append(best)
+        return chosen[len(kept) :]
+
+    def _rank(
+        self, load: BrokerLoad, used: tuple[str, ...]
+    ) -> tuple[tuple[int, ...], bool, int, int, int]:
+        # Brokers without a rack may be in the same one, so an unused rack is the safer choice.
+        unknown = 0 if load.rack else used.count("")
+        held = self.replicas[load.node_id]
+        return crowding(load.rack, used), not load.available, unknown, held, load.node_id
+
+
 def place_partitions(
     loads: Sequence[BrokerLoad], count: int, factor: int, *, topic_leaders: Mapping[int, int]
 ) -> list[tuple[int, ...]]:
     """Choose the replicas of ``count`` new partitions, the preferred leader first.
 
-    Leaders are spread evenly within the topic, and then within the cluster. ``topic_leaders`` has
-    each broker's current number of leaders in the topic. The other replicas go to unused racks
-    while there are any, and within them to the brokers with the fewest replicas. Raises ValueError
-    if there are fewer brokers than ``factor``.
+    Leaders are spread evenly over the available brokers, of which there must be one: first within
+    the topic, and then within the cluster. ``topic_leaders`` has each broker's current number of
+    leaders in the topic. A ``Placer`` chooses the other replicas. Raises ValueError if there are
+    fewer brokers than ``factor``.
     """
     if not 1 <= factor <= len(loads):
         raise ValueError(f"{factor} replicas need {factor} brokers, but there are {len(loads)}")
-    own = {load.node_id: topic_leaders.get(load.node_id, 0) for load in loads}
+    own = {load.node_id: topic_leaders.get(load.node_id, 0) for load in loads if load.available}
     leaders = {load.node_id: load.leaders for load in loads}
-    replicas = {load.node_id: load.replicas for load in loads}
-    racks = {load.node_id: load.rack for load in loads}
+    placer = Placer(loads, {load.node_id: load.rack for load in loads})
     placed = []
     for _ in range(count):
-        leader = min(own, key=lambda one: (own[one], leaders[one], replicas[one], one))
+        leader = min(own, key=lambda one: (own[one], leaders[one], placer.replicas[one], one))
         own[leader] += 1
         leaders[leader] += 1
-        chosen = [leader]
-        while len(chosen) < factor:
-            used = Counter(racks[one] for one in chosen)
-            rest = [one for one in own if one not in chosen]
-            chosen.append(min(rest, key=lambda one: (used[racks[one]], replicas[one], one)))
-        for one in chosen:
-            replicas[one] += 1
-        placed.append(tuple(chosen))
+        placer.replicas[leader] += 1
+        placed.append((leader, *placer.take([leader], factor - 1)))
     return placed
 
 
-def add_replicas(
-    loads: Sequence[BrokerLoad], kept: Sequence[int], count: int, racks: Mapping[int, str]
+def keep_replicas(
+    replicas: Sequence[int], isr: Collection[int], count: int, racks: Mapping[int, str]
 ) -> list[int]:
-    """Choose up to ``count`` brokers for additional replicas of a partition that keeps its replicas
-    on ``kept``. Brokers in other racks come first, and then brokers with the fewest replicas.
-    ``racks`` must include the brokers in ``kept``, even if they cannot take new replicas."""
-    chosen = list(kept)
-    for _ in range(count):
-        used = Counter(racks[one] for one in chosen)
-        rest = [load for load in loads if load.node_id not in chosen]
-        if not rest:
-            break
-        best = min(rest, key=lambda load: (used[load.rack], load.replicas, load.node_id))
-        chosen.append(best.node_id)
-    return chosen[len(kept) :]
+    """Choose up to ``count`` of a partition's replicas, and return them in their order. The spread
+    over racks comes first, and then membership in the ISR."""
+    kept: list[int] = []
+    for _ in range(min(count, len(replicas))):
+        rest = (one for one in replicas if one not in kept)
+        kept.append(min(rest, key=lambda one: (crowding_beside(one, kept, racks), one not in isr)))
+    return sorted(kept, key=replicas.index)
 
 
-class Placer:
-    """Chooses brokers for more replicas of partitions. Each choice counts towards their load."""
+def raise_replication(
+    partitions: Mapping[Place, Sequence[int]],
+    factor: int,
+    racks: Mapping[int, str],
+    *,
+    takers: Collection[int],
+    down: Collection[int],
+) -> dict[Place, tuple[int, ...]]:
+    """Return new replica lists for the partitions that have fewer than ``factor`` replicas.
 
-    def __init__(self, image: Image, *, available: bool = True) -> None:
-        """Chooses among the brokers that ``broker_loads`` returns."""
-        self.loads = broker_loads(image, available=available)
-        self._racks = {node_id: node.rack for node_id, node in image.nodes.items()}
-
-    def take(self, kept: Sequence[int], count: int) -> list[int]:
-        """Choose ``count`` more brokers for a partition, or fewer if there are not enough."""
-        taken = add_replicas(self.loads, kept, count, self._racks)
-        self.loads = [
-            replace(load, replicas=load.replicas + 1) if load.node_id in taken else load
-            for load in self.loads
-        ]
-        return taken
+    Each partition keeps its replicas, and gets more on the brokers in ``takers``. The preferred
+    leaders of these partitions are spread like those of new ones. ``racks`` has all brokers, and
+    ``down`` those that are not available.
+    """
+    short = {place: ids for place, ids in sorted(partitions.items()) if len(ids) < factor}
+    held = Counter(one for ids in partitions.values() for one in ids)
+    staying = [(place[0], ids[0]) for place, ids in partitions.items() if place not in short]
+    own = Counter(staying)
+    leaders = Counter(leader for _, leader in staying)
+    loads = [BrokerLoad(one, racks[one], 0, held[one], one not in down) for one in sorted(takers)]
+    placer = Placer(loads, racks)
+    raised = {}
+    for (topic, number), kept in short.items():
+        ids = [*kept, *placer.take(kept, factor - len(kept))]
+        *_, leader = min(
+            (one not in takers, own[topic, one], leaders[one], index, one)
+            for index, one in enumerate(ids)
+        )
+        own[topic, leader] += 1
+        leaders[leader] += 1
+        raised[topic, number] = (leader, *(one for one in ids if one != leader))
+    return raised
 
 
 def lease_shards(
@@ -170,12 +218,11 @@ def even_out(
     partitions: Mapping[Place, Sequence[int]], racks: Mapping[int, str]
 ) -> dict[Place, tuple[int, ...]]:
     """Return new replica lists for the partitions that have to move to balance the brokers.
-    Afterwards, the brokers' replica counts differ by at most one, and leaders are spread as evenly
-    as the replicas allow.
+    Afterwards, every partition is spread over racks as well as possible. As far as that allows, the
+    brokers' replica counts differ by at most one, and the leaders are spread evenly.
 
-    ``racks`` has the brokers that may take replicas. A replica moves only if the partition then
-    spans at least as many racks as before. Partitions with a replica on any other broker stay as
-    they are.
+    ``racks`` has the brokers that may take replicas. Partitions with a replica on any other broker
+    stay as they are.
     """
     placed = {
         place: list(ids) for place, ids in sorted(partitions.items()) if set(ids) <= racks.keys()
@@ -186,8 +233,8 @@ def even_out(
         leads[ids[0]] += 1
         for one in ids:
             held[one][place] = None
-    while (move := _next_move(placed, held, leads, racks)) is not None:
-        place, giver, taker = move
+
+    def move(place: Place, giver: int, taker: int) -> None:
         index = placed[place].index(giver)
         placed[place][index] = taker
         del held[giver][place]
@@ -195,6 +242,12 @@ def even_out(
         if index == 0:
             leads[giver] -= 1
             leads[taker] += 1
+
+    for place, ids in placed.items():
+        while moves := spreading_moves(ids, held, racks):
+            move(place, *min(moves, key=lambda pair: len(held[pair[1]]) - len(held[pair[0]])))
+    while (found := _next_move(placed, held, leads, racks)) is not None:
+        move(*found)
     _even_out_leads(placed, leads)
     return {place: tuple(ids) for place, ids in placed.items() if ids != list(partitions[place])}
 
@@ -219,8 +272,8 @@ def _next_move(
                 ids = placed[place]
                 if taker in ids:
                     continue
-                after = {racks[one] for one in ids if one != giver} | {racks[taker]}
-                if len(after) < len({racks[one] for one in ids}):
+                rest = [one for one in ids if one != giver]
+                if crowding_beside(taker, rest, racks) > crowding_beside(giver, rest, racks):
                     continue
                 found = place
                 if (ids[0] == giver) == with_lead:

@@ -110,10 +110,11 @@ COMMANDS: Sequence[Command | Group] = (
     ),
     Group(
         "cluster",
-        "Describe the cluster and list its problems.",
+        "Describe the cluster, list its problems, and replicate its topics.",
         (
             Command("describe", "cluster:describe", Access.READ, ("info", "show")),
             Command("health", "cluster:health", Access.READ),
+            Command("replicate", "replicate:replicate", Access.WRITE),
         ),
         ("clusters",),
     ),

@@ -1,13 +1,16 @@
 """The rules that assess the health of a cluster, for `DescribeHealth` and the command line.
 
 This module does no I/O. The command line imports it without the server's dependencies, so it uses
-only the standard library.
+only the standard library and ``redundancy``.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import IntEnum
+from ipaddress import ip_address
 from itertools import islice
 from typing import NamedTuple
+
+from millstream_metadata.redundancy import Layout
 
 # The roles whose nodes register, and are fenced when they stop.
 _REGISTERED_ROLES = ("broker", "coordinator")
@@ -29,6 +32,9 @@ class Finding(NamedTuple):
     severity: Severity
     text: str
     node_ids: tuple[int, ...] = ()
+    #: True if nothing has failed, but the placement of replicas makes a failure more harmful than
+    #: necessary. Waiting does not resolve such a finding.
+    advisory: bool = False
 
 
 class NodeFacts(NamedTuple):
@@ -37,6 +43,9 @@ class NodeFacts(NamedTuple):
     node_id: int
     roles: Collection[str]
     fenced: bool
+    host: str = ""
+    rack: str = ""
+    decommissioning: bool = False
 
 
 class PartitionFacts(NamedTuple):
@@ -48,6 +57,8 @@ class PartitionFacts(NamedTuple):
     replica_count: int
     isr_count: int
     under_min_isr: bool
+    #: The replicas that the partition has once its reassignment, if any, is complete.
+    target_ids: tuple[int, ...]
 
     @property
     def under_replicated(self) -> bool:
@@ -73,8 +84,8 @@ class ClusterFacts(NamedTuple):
 def find_problems(
     facts: ClusterFacts, may_name: Callable[[str], bool] = lambda topic: True
 ) -> list[Finding]:
-    """Return the problems of nodes, followed by those of partitions. The findings count all
-    partitions, but name only the topics for which ``may_name`` is true."""
+    """Return the problems of nodes, then those of partitions, and then the advisory findings. They
+    count all partitions, but name only the topics for which ``may_name`` is true."""
     down = {node.node_id for node in facts.nodes if node.fenced}
     partitions = facts.partitions
     return [
@@ -103,6 +114,7 @@ def find_problems(
             [one for one in partitions if one.under_replicated],
             may_name,
         ),
+        *_check_layout(facts, may_name),
     ]
 
 
@@ -150,18 +162,72 @@ def _check_partitions(
     if not partitions:
         return []
     named = (f"{one.topic}:{one.number}" for one in partitions if may_name(one.topic))
-    shown = list(islice(named, _EXAMPLES_MAX))
-    more = ", …" if len(partitions) > len(shown) else ""
-    examples = f" ({', '.join(shown)}{more})" if shown else ""
     count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
-    return [Finding(severity, f"{count} {state}{examples}")]
+    return [Finding(severity, f"{count} {state}{_examples(named, len(partitions))}")]
+
+
+def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[Finding]:
+    takers = [node for node in facts.nodes if "broker" in node.roles and not node.decommissioning]
+    layout = Layout({node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in takers])
+    texts = []
+    short = (one.topic for one in facts.partitions if len(one.target_ids) < layout.factor)
+    if topics := list(dict.fromkeys(short)):
+        count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
+        examples = _examples(filter(may_name, topics), len(topics))
+        texts.append(
+            f"{count} fewer than {layout.factor} replicas{examples}: "
+            "run `millstream cluster replicate`"
+        )
+    crowded = [one for one in facts.partitions if layout.is_crowded(one.target_ids)]
+    state = "spread unevenly over racks"
+    texts += (
+        f"{finding.text}: run `millstream partition reassign --balance`"
+        for finding in _check_partitions(Severity.WARNING, state, crowded, may_name)
+    )
+    texts += _check_hosts(takers)
+    return [Finding(Severity.WARNING, text, advisory=True) for text in texts]
+
+
+def _check_hosts(brokers: Sequence[NodeFacts]) -> list[str]:
+    """Describe each host with several brokers, unless all of them have a rack."""
+    by_host: dict[str, list[NodeFacts]] = {}
+    for broker in brokers:
+        by_host.setdefault(broker.host, []).append(broker)
+    return [
+        f"brokers {_listed(sorted(one.node_id for one in there))} share the host {host}, which can "
+        "therefore hold several replicas of a partition: give them the same broker.rack"
+        for host, there in sorted(by_host.items())
+        if len(there) > 1 and _is_remote(host) and not all(one.rack for one in there)
+    ]
+
+
+def _is_remote(host: str) -> bool:
+    try:
+        return not ip_address(host).is_loopback
+    except ValueError:
+        return host not in ("", "localhost")
+
+
+def _examples(names: Iterable[str], total: int) -> str:
+    shown = list(islice(names, _EXAMPLES_MAX))
+    more = ", …" if total > len(shown) else ""
+    return f" ({', '.join(shown)}{more})" if shown else ""
+
+
+def nodes_are(node_ids: Collection[int], noun: str) -> str:
+    """Return the start of a sentence, such as ``broker 2 is`` or ``brokers 2 and 3 are``."""
+    listed = _listed(sorted(node_ids))
+    return f"{noun} {listed} is" if len(node_ids) == 1 else f"{noun}s {listed} are"
+
+
+def _listed(node_ids: Sequence[int]) -> str:
+    *others, last = map(str, node_ids)
+    return f"{', '.join(others)} and {last}" if others else last
 
 
 def _warn(node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
     """Return a warning such as ``brokers 2 and 3 are down``, unless there are no nodes."""
     if not node_ids:
         return []
-    ids = tuple(sorted(node_ids))
-    *others, last = map(str, ids)
-    subject = f"{noun}s {', '.join(others)} and {last} are" if others else f"{noun} {last} is"
+    subject, ids = nodes_are(node_ids, noun), tuple(sorted(node_ids))
     return [Finding(Severity.WARNING, f"{subject} {state}", ids)]

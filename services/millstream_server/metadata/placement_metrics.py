@@ -6,6 +6,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from millstream_metadata.image import EMPTY_IMAGE, Image
+from millstream_metadata.redundancy import Layout
 
 _GAUGES = (
     (
@@ -40,6 +41,16 @@ _GAUGES = (
         "election or an election that compared the replicas' logs; 0 except on the active "
         "controller.",
     ),
+    (
+        "millstream_low_replication_partitions",
+        "Partitions with fewer than three replicas, although the cluster has brokers for more; 0 "
+        "except on the active controller.",
+    ),
+    (
+        "millstream_rack_imbalance_partitions",
+        "Partitions whose replicas could be spread better over racks; 0 except on the active "
+        "controller.",
+    ),
 )
 
 
@@ -66,7 +77,11 @@ class PlacementCollector(Collector):
 
 
 def _counts(image: Image) -> tuple[int, ...]:
-    unbalanced = leaderless = under_min = at_min = lagging = moving = recovering = 0
+    unbalanced = leaderless = under_min = at_min = lagging = moving = recovering = low = crowded = 0
+    layout = Layout(
+        {node_id: node.rack for node_id, node in image.nodes.items()},
+        [node_id for node_id, node in image.nodes.items() if node.takes_replicas],
+    )
     for topic in image.topics.values():
         for partition in topic.partitions:
             leaderless += partition.leader_id is None
@@ -76,4 +91,6 @@ def _counts(image: Image) -> tuple[int, ...]:
             lagging += partition.under_replicated
             moving += partition.reassignment is not None
             recovering += partition.recovering
-    return unbalanced, leaderless, under_min, at_min, lagging, moving, recovering
+            low += len(partition.target) < layout.factor
+            crowded += layout.is_crowded(partition.target)
+    return unbalanced, leaderless, under_min, at_min, lagging, moving, recovering, low, crowded

@@ -34,15 +34,20 @@ def choose_source(
     leader = nodes.get(info.leader_id) if info.leader_id is not None else None
     if leader is None:
         return None
-    if rack and leader.rack != rack:
+    if rack and not _is_in(leader, rack):
         near = [
             node_id
             for node_id in info.replica_ids
             if node_id != avoided
             and (node := nodes.get(node_id)) is not None
-            and node.rack == rack
+            and _is_in(node, rack)
             and not node.fenced
         ]
         if near:
             return Source(near[info.partition % len(near)], info.leader_epoch)
     return Source(leader.node_id, info.leader_epoch)
+
+
+def _is_in(node: NodeInfo, rack: str) -> bool:
+    """A node whose rack is a path, such as ``zone/host``, is also in ``zone``."""
+    return f"{node.rack}/".startswith(f"{rack}/")

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from millstream_metadata.image import Image, PartitionState
+from millstream_metadata.redundancy import enclosing
 
 
 def nearest_replica(
@@ -13,12 +14,16 @@ def nearest_replica(
     All clients in a rack get the same replica for a partition, so that its records are in one page
     cache. Different partitions are spread over different replicas.
     """
-    if not rack or partition is None or _racks(image, (leader_id,)) == [(leader_id, rack)]:
+    if not rack or partition is None or _in_rack(image, (leader_id,), rack):
         return None
-    near = [node_id for node_id, its_rack in _racks(image, partition.isr) if its_rack == rack]
+    near = _in_rack(image, partition.isr, rack)
     return near[partition.number % len(near)] if near else None
 
 
-def _racks(image: Image, node_ids: Sequence[int]) -> list[tuple[int, str]]:
+def _in_rack(image: Image, node_ids: Sequence[int], rack: str) -> list[int]:
     nodes = map(image.node, node_ids)
-    return [(node.node_id, node.rack) for node in nodes if node is not None and not node.fenced]
+    return [
+        node.node_id
+        for node in nodes
+        if node is not None and not node.fenced and rack in enclosing(node.rack)
+    ]

@@ -32,7 +32,10 @@ def cluster_facts(
 ) -> ClusterFacts:
     """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
     return ClusterFacts(
-        nodes=[NodeFacts(one.node_id, one.roles, one.fenced) for one in image.nodes.values()],
+        nodes=[
+            NodeFacts(one.node_id, one.roles, one.fenced, one.host, one.rack, one.decommissioning)
+            for one in image.nodes.values()
+        ],
         partitions=[
             PartitionFacts(
                 topic.name,
@@ -41,6 +44,7 @@ def cluster_facts(
                 len(one.replicas),
                 len(one.isr),
                 len(one.isr) < one.min_isr,
+                one.target,
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))

@@ -32,3 +32,9 @@ def camel(name: str) -> str:
     """Convert a name such as ``log_start_offset`` to ``logStartOffset``."""
     first, *others = name.split("_")
     return first + "".join(other.capitalize() for other in others)
+
+
+def target_ids(partition: Mapping[str, Any]) -> tuple[int, ...]:
+    """Return the replicas that a partition has once its reassignment, if any, is complete."""
+    leaving = partition["removingReplicaIds"]
+    return tuple(one for one in partition["replicaIds"] if one not in leaving)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.cli.admin.documents import document
+from millstream_server.cli.admin.documents import document, target_ids
 from millstream_server.cli.records.positions import PartitionId, StartPosition
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
@@ -108,6 +108,23 @@ def reassign(
 def reassignments(admin: "Admin", topics: Sequence[str]) -> dict[str, Any]:
     """Return the throttle and the reassignments in progress. An empty ``topics`` means all."""
     return _record(admin.list_partition_reassignments(list(topics)))
+
+
+def target_replicas(admin: "Admin") -> dict[PartitionId, tuple[int, ...]]:
+    """Return the replicas that each partition has once its reassignment, if any, is complete. The
+    preferred leader is the first."""
+    # Only this list has the order of a target. It is read first, so that a reassignment that
+    # completes between the two calls is not missed.
+    moving = {
+        (one.topic, one.partition): one.target_replica_ids
+        for one in admin.list_partition_reassignments().reassignments
+    }
+    return {
+        (topic["name"], one["partition"]): moving.get((topic["name"], one["partition"]))
+        or target_ids(one)
+        for topic in list_topics(admin, include_internal=True)
+        for one in topic["partitions"]
+    }
 
 
 def list_topics(admin: "Admin", *, include_internal: bool) -> list[dict[str, Any]]:

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from millstream_server.cli.admin.documents import target_ids
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
     Finding,
@@ -32,6 +33,11 @@ class Assessment:
         return worst(self.findings)
 
     @property
+    def is_healthy(self) -> bool:
+        """True if nothing has failed. There may still be advisory findings."""
+        return all(finding.advisory for finding in self.findings)
+
+    @property
     def summary(self) -> str:
         """The findings with the highest severity, or the counts if there are no findings."""
         texts = [each.text for each in self.findings if each.severity == self.severity]
@@ -44,9 +50,13 @@ class Assessment:
         """Return the assessment as a machine-readable document."""
         return {
             "status": self.severity.name,
-            "healthy": self.severity == Severity.OK,
+            "healthy": self.is_healthy,
             "findings": [
-                {"severity": finding.severity.name, "text": finding.text}
+                {
+                    "severity": finding.severity.name,
+                    "text": finding.text,
+                    "advisory": finding.advisory,
+                }
                 for finding in self.findings
             ],
             **self.figures,
@@ -69,7 +79,17 @@ def assess(
     ``quorum`` is None if the quorum did not respond. ``disk_problems`` maps the ID of each broker
     that rejects writes to the reason.
     """
-    nodes = [NodeFacts(one["nodeId"], one["roles"], one["fenced"]) for one in cluster["nodes"]]
+    nodes = [
+        NodeFacts(
+            one["nodeId"],
+            one["roles"],
+            one["fenced"],
+            one["host"],
+            one["rack"],
+            one["decommissioning"],
+        )
+        for one in cluster["nodes"]
+    ]
     partitions = [
         PartitionFacts(
             topic["name"],
@@ -78,6 +98,7 @@ def assess(
             len(one["replicaIds"]),
             len(one["inSyncReplicaIds"]),
             one["underMinInSyncReplicas"],
+            target_ids(one),
         )
         for topic in topics
         for one in topic["partitions"]

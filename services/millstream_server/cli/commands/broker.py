@@ -6,6 +6,7 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.replication_plan import obstacles, unavailable_brokers
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
@@ -110,6 +111,13 @@ def decommission(
         invocation.confirm(f"Move all replicas away from broker {node_id}?")
         left = gateway.decommission_broker(admin, node_id, cancel=False)
         invocation.output.note(f"moving {left} replicas away from broker {node_id}")
+        unavailable = unavailable_brokers(gateway.describe_brokers(admin), ())
+        unavailable.pop(node_id, None)
+        if unavailable:
+            invocation.output.note(
+                f"{obstacles([list(unavailable)], unavailable)}; replicas that belong there wait "
+                "until you restore or decommission that broker"
+            )
         if wait:
             _wait_until_empty(invocation, admin, node_id)
 

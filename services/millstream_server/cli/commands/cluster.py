@@ -12,7 +12,6 @@ from millstream_server.cli.commands.health import assess_cluster
 from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cluster.health_rules import Severity
 
 _NODE_COLUMNS = (
     Column("node", "nodeId", right=True),
@@ -66,17 +65,18 @@ def health(
 ) -> None:
     """List the problems of the cluster.
 
-    The exit code is 0 if the cluster is healthy, and 1 otherwise. Use this command in a terminal or
-    a script. `millstream health` runs the same check for monitoring systems, with the output and
-    the exit codes of a Nagios plug-in.
+    The exit code is 0 if the cluster is healthy, and 1 otherwise. Warnings about the number or the
+    placement of replicas are listed, but do not change the exit code, and `--wait` does not wait
+    for them. Use this command in a terminal or a script. `millstream health` runs the same check
+    for monitoring systems, with the output and the exit codes of a Nagios plug-in.
     """
     deadline = time.monotonic() + invocation.timeout_s
     assessment = assess_cluster(invocation)
-    while wait and assessment.severity != Severity.OK and time.monotonic() < deadline:
+    while wait and not assessment.is_healthy and time.monotonic() < deadline:
         time.sleep(_WAIT_PERIOD_S)
         assessment = assess_cluster(invocation)
     _show(invocation, assessment)
-    if assessment.severity != Severity.OK:
+    if not assessment.is_healthy:
         raise Finished(EXIT_FAILED)
 
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.records.positions import PartitionId
@@ -16,6 +16,16 @@ _PARTITIONS = Annotated[
     list[str] | None,
     typer.Argument(
         metavar="TOPIC[:N]", help="Whole topics, or single partitions such as `orders:3`."
+    ),
+]
+THROTTLE = Annotated[
+    int | None,
+    typer.Option(
+        "--throttle",
+        metavar="BYTES",
+        help="Limit the bytes per second that each leader sends for reassignments. 0 removes the "
+        "limit.",
+        min=0,
     ),
 ]
 _ELECTED_COLUMNS = (
@@ -116,20 +126,11 @@ def reassign(
         bool,
         typer.Option(
             "--balance",
-            help="Spread the replicas evenly over the brokers, for example after you add a "
-            "broker. Without arguments, this applies to all topics.",
+            help="Spread the replicas evenly over the racks and brokers, for example after you add "
+            "a broker. Without arguments, this applies to all topics.",
         ),
     ] = False,
-    throttle: Annotated[
-        int | None,
-        typer.Option(
-            "--throttle",
-            metavar="BYTES",
-            help="Limit the bytes per second that each leader sends for reassignments. 0 "
-            "removes the limit.",
-            min=0,
-        ),
-    ] = None,
+    throttle: THROTTLE = None,
 ) -> None:
     """Move replicas, or change the replication factor.
 
@@ -199,17 +200,15 @@ def _partition_ids(admin: Any, texts: Sequence[str]) -> list[PartitionId]:
 
 
 def _balanced(admin: Any, texts: Sequence[str]) -> dict[PartitionId, tuple[int, ...]]:
-    """Return the reassignments that give all brokers the same number of replicas."""
+    """Return the reassignments that spread the replicas evenly over the racks and brokers."""
     from millstream_metadata.placement import even_out
 
-    topics = gateway.list_topics(admin, include_internal=True)
-    partitions = {
-        (topic["name"], one["partition"]): one["replicaIds"]
-        for topic in topics
-        for one in topic["partitions"]
-    }
+    partitions = gateway.target_replicas(admin)
     if texts:
         wanted = _partition_ids(admin, texts)
+        for topic, number in wanted:
+            if (topic, number) not in partitions:
+                raise CommandError(f"there is no partition {topic}:{number}")
         partitions = {partition_id: partitions[partition_id] for partition_id in wanted}
     racks = {
         broker["nodeId"]: broker["rack"]

@@ -171,6 +171,11 @@ class Progress:
         self._bar = bar
         self._task = task
 
+    @property
+    def is_shown(self) -> bool:
+        """True if there is a bar."""
+        return self._bar is not None
+
     def advance(self, count: int = 1) -> None:
         """Add ``count`` to the completed amount."""
         if self._bar is not None:

@@ -7,7 +7,14 @@ from millstream_server.cluster.health_rules import Severity
 
 
 def node(node_id: int, role: str, *, fenced: bool = False) -> dict[str, Any]:
-    return {"nodeId": node_id, "roles": [role], "fenced": fenced}
+    return {
+        "nodeId": node_id,
+        "roles": [role],
+        "fenced": fenced,
+        "host": "127.0.0.1",
+        "rack": "",
+        "decommissioning": False,
+    }
 
 
 def cluster(*nodes: dict[str, Any]) -> dict[str, Any]:
@@ -21,6 +28,7 @@ def topic(
         "partition": 0,
         "leaderId": leader,
         "replicaIds": list(range(1, replicas + 1)),
+        "removingReplicaIds": [],
         "inSyncReplicaIds": [1, 2][:in_sync],
         "underMinInSyncReplicas": in_sync < min_isr,
     }
@@ -81,7 +89,7 @@ def test_a_metadata_node_that_is_not_connected_is_a_warning():
 
 def test_the_worst_finding_is_the_summary():
     bad = cluster(node(2, "broker"), node(4, "broker", fenced=True), node(3, "coordinator"))
-    verdict = assess(bad, [topic(leader=None)], QUORUM)
+    verdict = assess(bad, [topic(leader=None, in_sync=2, replicas=2)], QUORUM)
     assert len(verdict.findings) == 2
     assert "without a leader" in verdict.summary
 

@@ -42,7 +42,7 @@ def test_a_node_with_several_roles_is_named_once():
 
 def test_problems_of_nodes_come_before_those_of_partitions():
     facts = HEALTHY._replace(
-        partitions=[PartitionFacts("logs", 0, True, 2, 1, False)],
+        partitions=[PartitionFacts("logs", 0, True, 2, 1, False, (1, 2))],
         silent_broker_ids=[1],
         disconnected_voter_ids=[4, 5],
         disk_problems={2: "the disk is full"},
@@ -56,7 +56,7 @@ def test_problems_of_nodes_come_before_those_of_partitions():
 
 
 def test_hidden_topics_are_counted_but_not_named():
-    partitions = [PartitionFacts(name, 0, True, 2, 1, False) for name in ("hidden", "open")]
+    partitions = [PartitionFacts(name, 0, True, 2, 1, False, (1, 2)) for name in ("hidden", "open")]
     facts = HEALTHY._replace(partitions=partitions)
     assert texts(facts, may_name="open".__eq__) == ["2 partitions are under-replicated (open:0, …)"]
     assert texts(facts, may_name=lambda name: False) == ["2 partitions are under-replicated"]

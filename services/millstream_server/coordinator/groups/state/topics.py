@@ -9,6 +9,7 @@ from hashlib import blake2b
 from msgspec import Struct
 
 from millstream_metadata.image import Image
+from millstream_metadata.redundancy import enclosing
 from millstream_server.coordinator.groups.state.records import MemberMetadata
 from millstream_server.coordinator.groups.state.topic_pattern import TopicPattern
 
@@ -70,7 +71,7 @@ class TopicIndex:
 
 def index_of(image: Image) -> TopicIndex:
     """The topics in an image."""
-    racks = {node.node_id: node.rack for node in image.nodes.values() if node.rack}
+    racks = {node.node_id: enclosing(node.rack) for node in image.nodes.values() if node.rack}
     return TopicIndex(
         TopicInfo(
             topic.topic_id,
@@ -78,7 +79,7 @@ def index_of(image: Image) -> TopicIndex:
             len(topic.partitions),
             topic.internal,
             tuple(
-                frozenset(racks[node] for node in partition.replicas if node in racks)
+                frozenset(rack for node in partition.replicas for rack in racks.get(node, ()))
                 for partition in topic.partitions
             )
             if racks
