@@ -1,31 +1,16 @@
-"""One supervised process. It has its own process group, and is killed when its parent exits.
-
-The child starts as a few lines of Python that ask the kernel to send SIGKILL when the parent dies,
-and then ``exec`` the real program. ``exec`` preserves the request and the process id. Making the
-request between fork and exec would run Python in a forked child of a process with gRPC's threads,
-which is not safe. The kernel sends the signal when the *thread* that forked exits, so all processes
-are started by one thread that lives as long as the supervisor.
-"""
+"""One supervised process. It has its own process group, and is killed when its parent exits."""
 
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
-_POLL_S = 0.02
+from millstream_server.runtime.system.platform import exiting_with_parent, signal_group
 
-# argv: the parent's process id, then the program.
-_BECOME = """
-import ctypes, os, signal, sys
-ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG
-if os.getppid() != int(sys.argv[1]):  # the parent died before the request
-    sys.exit(1)
-os.execv(sys.argv[2], sys.argv[2:])
-"""
+_POLL_S = 0.02
 
 
 def child_environment(environment: Mapping[str, str]) -> dict[str, str]:
@@ -40,14 +25,16 @@ def spawn(
     command: list[str], environment: dict[str, str], log: BinaryIO, outlive_parent: bool
 ) -> subprocess.Popen[bytes]:
     """Start a program in a new session, with its output in ``log``. Raises OSError."""
+    inherited: list[int] = []
     if not outlive_parent:
-        command = [sys.executable, "-I", "-S", "-c", _BECOME, str(os.getpid()), *command]
+        command, inherited = exiting_with_parent(command)
     return subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,
         stdout=log,
         stderr=subprocess.STDOUT,
         env=environment,
+        pass_fds=inherited,
         # Ctrl-C in the terminal must reach the supervisor only: it stops nodes in order.
         start_new_session=True,
     )
@@ -117,10 +104,6 @@ class NodeProcess:
         return text.splitlines()[-lines:]
 
     def _signal(self, number: signal.Signals) -> None:
-        if self._process is None or self._process.poll() is not None:
-            return
-        try:
+        if self._process is not None and self._process.poll() is None:
             # The child has its own process group, so this affects no other process.
-            os.killpg(self._process.pid, number)
-        except ProcessLookupError:
-            pass
+            signal_group(self._process.pid, number)

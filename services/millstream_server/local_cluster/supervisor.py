@@ -80,7 +80,7 @@ def format_folders(plan: ClusterPlan) -> None:
 class LocalCluster:
     """The processes of a plan. Any thread may call the methods, but only one at a time.
 
-    Without ``outlive_parent``, the kernel kills every node when this process exits for any reason.
+    Without ``outlive_parent``, every node is killed when this process exits for any reason.
     """
 
     def __init__(
@@ -102,8 +102,8 @@ class LocalCluster:
         self._outlive_parent = outlive_parent
         self._lock = threading.RLock()
         self._processes: dict[str, NodeProcess] = {}
-        # One thread starts all processes, because the kernel kills them when that thread exits (see
-        # ``process.py``).
+        # One thread starts all processes, because Linux kills them when that thread exits (see
+        # ``exiting_with_parent``).
         self._starter = ThreadPoolExecutor(1, thread_name_prefix="node-starter")
 
     @classmethod

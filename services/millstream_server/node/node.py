@@ -15,7 +15,7 @@ from importlib import metadata
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import structlog
-from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
+from prometheus_client import CollectorRegistry, Gauge, Info
 
 from millstream.transport.time_budget import TimeBudget
 from millstream_metadata.image import Image
@@ -35,6 +35,7 @@ from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
+from millstream_server.runtime.monitoring.process_metrics import register_process_metrics
 from millstream_server.runtime.network.addresses import (
     EVERYWHERE,
     join_address,
@@ -47,8 +48,9 @@ from millstream_server.runtime.network.tls_renewal import RenewedTls
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
-from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
+from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Clock, Files
+from millstream_server.runtime.system.platform import raise_descriptor_limit
 from millstream_server.runtime.web.console import Console
 from millstream_server.runtime.web.front import WebFront
 from millstream_server.security.authentication.node_logins import NodeLogins
@@ -95,7 +97,7 @@ class Node:
         self._files = files
         self._random = random.SystemRandom()
         self._metrics = CollectorRegistry()
-        ProcessCollector(registry=self._metrics)
+        register_process_metrics(self._metrics)
         self._folder = DataFolder(config.data_dir, files)
         self._ready = False
         self._started = False

@@ -19,10 +19,10 @@ from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.addresses import join_address, split_address
 from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
+from millstream_server.runtime.system.platform import memory_folder
 from millstream_server.testing.moving_clock import MovingClock
 from millstream_server.testing.node_thread import NodeThread
 
-_MEMORY = Path("/dev/shm")
 # The interval at which nodes check for expired records and committed offsets.
 _CHECK_MS = 100
 _OFFSETS_CHECK = "offsets.retention.check.interval.ms"
@@ -85,8 +85,7 @@ class Cluster:
         _quiet.begin()
         self._closed = False
         self._keeps = folder is not None
-        memory = _MEMORY if _MEMORY.is_dir() else None
-        self._folder = Path(folder or tempfile.mkdtemp(prefix="millstream-", dir=memory))
+        self._folder = Path(folder or tempfile.mkdtemp(prefix="millstream-", dir=memory_folder()))
         self._config = {
             "auto.create.topics.enable": True,
             "default.replication.factor": min(3, brokers),

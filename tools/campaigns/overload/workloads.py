@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 from millstream.transport.event_loop import new_event_loop
-from millstream_server.runtime.system.descriptors import raise_descriptor_limit
 from millstream_server.runtime.system.memory import collect_garbage_rarely
+from millstream_server.runtime.system.platform import raise_descriptor_limit
 from tools.campaigns.overload import grpc_load, kafka_load
 from tools.campaigns.overload.sender import Sender, Tally, Target
 

@@ -143,9 +143,7 @@ class Connection(asyncio.BufferedProtocol):
         self._limit_writes()
         endpoint = transport.get_extra_info("socket")
         if endpoint is not None and endpoint.family in (socket.AF_INET, socket.AF_INET6):
-            endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if hasattr(socket, "TCP_NOTSENT_LOWAT"):
-                endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+            _set_options(endpoint)
         self.outbox.control(self._greeting())
         self.window.give_back()
         if self.limits.keepalive_s:
@@ -516,3 +514,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def _lost(self, reason: str) -> None:
         """Called after the connection has been closed."""
+
+
+def _set_options(endpoint: socket.socket) -> None:
+    # macOS rejects options once the peer has reset the connection. The next read reports the reset.
+    with suppress(OSError):
+        endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+            endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)

@@ -96,8 +96,9 @@ class Screen:
         continue until its next hit."""
         if self._is_pipe:
             poll = select.poll()
-            poll.register(self._output.stdout, select.POLLERR)
-            if poll.poll(0):
+            poll.register(self._output.stdout, select.POLLOUT)
+            # Linux reports a closed pipe as an error, and macOS as a hangup.
+            if any(events & (select.POLLERR | select.POLLHUP) for _, events in poll.poll(0)):
                 raise BrokenPipeError
 
     def _print(self, text: str, style: str) -> None:

@@ -2,7 +2,6 @@
 
 import codecs
 import errno
-import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import TextIO
@@ -11,6 +10,7 @@ from millstream_server.cli.invocation.failures import EXIT_OK, Finished
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.records.record_columns import RecordColumns
 from millstream_server.cli.records.record_format import JsonFormat, RecordFormat
+from millstream_server.runtime.system.platform import grow_pipe
 
 # The usual size of a large batch. A pipe has 64 KiB by default, and over 256 KiB does not help.
 _PIPE_BYTES = 256 * 1024
@@ -19,12 +19,8 @@ _PIPE_BYTES = 256 * 1024
 def enlarge_pipe(stream: TextIO) -> None:
     """Let a pipe hold a whole batch, so that its writer and reader seldom wait for each other.
     Nothing changes if the stream is not a pipe, or if the system's limits forbid it."""
-    if sys.platform == "linux":
-        import fcntl
-
-        with suppress(OSError):
-            if fcntl.fcntl(stream, fcntl.F_GETPIPE_SZ) < _PIPE_BYTES:
-                fcntl.fcntl(stream, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    with suppress(OSError):
+        grow_pipe(stream.fileno(), _PIPE_BYTES)
 
 
 class RecordWriter:

@@ -5,6 +5,8 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
+from millstream_server.runtime.system.platform import sync_all
+
 
 def write_file(
     path: Path, content: bytes, *, is_secret: bool = False, replace: bool = True
@@ -17,7 +19,7 @@ def write_file(
             os.fchmod(descriptor, 0o600 if is_secret else 0o644)
             file.write(content)
             file.flush()
-            os.fsync(descriptor)
+            sync_all(descriptor)
         (os.replace if replace else os.link)(partial, path)
     finally:
         Path(partial).unlink(missing_ok=True)

@@ -46,6 +46,7 @@ from millstream_server.kafka.protocol.messages import (
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.rpc.callers import Caller, Login
+from millstream_server.runtime.system.platform import set_socket_option
 from millstream_server.security.serving.guard import Guard
 
 _log = structlog.get_logger()
@@ -154,7 +155,7 @@ class Connection(asyncio.BufferedProtocol):
         self._caller = Caller(principal, address_of(self._address), certificate_problem=problem)
         self._has_tls = self._reads_far_ahead = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
-            endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if pause_s := self._port.reconnect_pauses.left_s(self._address[0], self._loop.time()):
             self._held_back = True
             self._loop.call_later(pause_s, self._pause_ended)

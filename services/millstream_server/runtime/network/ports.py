@@ -4,16 +4,28 @@ A node must know the ports of the other nodes before any of them runs, and the p
 must still be free when it restarts. So each port is reserved by a socket that is bound but never
 listens. With SO_REUSEADDR on both sockets, Linux lets the node bind to the same port and listen,
 but does not assign that port to an outgoing connection or to another ``bind`` with port 0.
+
+macOS does not let the node bind while that socket exists, so the socket is closed once it has shown
+that the port is free. Free ports are then chosen below the range of outgoing connections, and only
+another server can take one.
 """
 
+import itertools
+import random
 import socket
 from collections.abc import Iterable
 from contextlib import suppress
 from types import TracebackType
 
+from millstream_server.runtime.system.platform import CAN_SHARE_BOUND_PORT
+
 LOOPBACK = "127.0.0.1"
 _ATTEMPTS_MAX = 64
 _PORT_MAX = 65535
+# Even ports only, because ``millstream up`` prefers the port after its gRPC port for Kafka clients.
+_LOW_PORTS = range(20_000, 32_768, 2)
+# All instances share this counter, so that they do not choose the same port.
+_low_port_index = itertools.count(random.randrange(len(_LOW_PORTS)))
 
 
 class PortsTakenError(OSError):
@@ -38,11 +50,9 @@ class ReservedPorts:
             self._hold(port)
             return port
         for _ in range(_ATTEMPTS_MAX):
-            # Probe without SO_REUSEADDR, because only then does the kernel choose a port that no
-            # socket uses.
-            with socket.socket(self._family) as probe:
-                probe.bind((self._host, 0))
-                free: int = probe.getsockname()[1]
+            free = self._candidate()
+            if free in self._sockets:
+                continue
             try:
                 self._hold(free)
             except PortsTakenError:
@@ -84,6 +94,17 @@ class ReservedPorts:
     ) -> None:
         self.close()
 
+    def _candidate(self) -> int:
+        """Return a port that is probably free. Raises OSError if the host is not this machine."""
+        # Probe without SO_REUSEADDR, because only then does the kernel choose a port that no
+        # socket uses.
+        with socket.socket(self._family) as probe:
+            probe.bind((self._host, 0))
+            chosen: int = probe.getsockname()[1]
+        if CAN_SHARE_BOUND_PORT:
+            return chosen
+        return _LOW_PORTS[next(_low_port_index) % len(_LOW_PORTS)]
+
     def _hold(self, port: int) -> None:
         held = socket.socket(self._family)
         try:
@@ -93,3 +114,5 @@ class ReservedPorts:
             held.close()
             raise PortsTakenError(port) from None
         self._sockets[port] = held
+        if not CAN_SHARE_BOUND_PORT:
+            held.close()

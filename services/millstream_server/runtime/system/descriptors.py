@@ -1,35 +1,15 @@
-"""Raises the limit of file descriptors and warns when few are left. Connections and logs need
-them."""
+"""Warns when few file descriptors are left. Connections and logs need them."""
 
 import asyncio
-import os
-import resource
 
 import structlog
+
+from millstream_server.runtime.system.platform import descriptor_limit, open_descriptors
 
 _log = structlog.get_logger()
 _PERIOD_S = 10.0
 # The same threshold as in the alert rule.
 _WARN_FROM = 0.8
-
-
-def raise_descriptor_limit() -> int:
-    """Raise the soft limit of this process to its hard limit, and return it. Shells and service
-    managers leave the soft limit at 1,024 for programs that use ``select``."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    try:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    except (ValueError, OSError):  # on macOS the hard limit can be infinite, the soft one cannot
-        return soft
-    return hard
-
-
-def open_descriptors() -> int:
-    """Number of open descriptors of this process; 0 where the system does not report it."""
-    try:
-        return len(os.listdir("/proc/self/fd"))
-    except FileNotFoundError:
-        return 0
 
 
 class DescriptorWatch:
@@ -41,7 +21,7 @@ class DescriptorWatch:
 
     def start(self) -> None:
         """Start periodic checks on the running loop."""
-        self.check(open_descriptors(), resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        self.check(open_descriptors(), descriptor_limit())
         self._timer = asyncio.get_running_loop().call_later(_PERIOD_S, self.start)
 
     def stop(self) -> None:

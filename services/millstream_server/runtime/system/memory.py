@@ -7,12 +7,11 @@ heap. The environment variables ``MALLOC_MMAP_THRESHOLD_`` and ``MALLOC_TRIM_THR
 same.
 """
 
-import ctypes
 import gc
 import os
 
-_M_TRIM_THRESHOLD = -1
-_M_MMAP_THRESHOLD = -3
+from millstream_server.runtime.system.platform import set_allocator_thresholds
+
 # 32 MiB is the largest that glibc accepts.
 MMAP_THRESHOLD_BYTES = 32 * 1024 * 1024
 TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
@@ -44,11 +43,4 @@ def keep_big_blocks_on_the_heap() -> bool:
     not support it."""
     if "MALLOC_MMAP_THRESHOLD_" in os.environ or "MALLOC_TRIM_THRESHOLD_" in os.environ:
         return True
-    try:
-        mallopt = ctypes.CDLL(None).mallopt
-    except (OSError, AttributeError):
-        return False
-    return bool(
-        mallopt(_M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES)
-        and mallopt(_M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES)
-    )
+    return set_allocator_thresholds(MMAP_THRESHOLD_BYTES, TRIM_THRESHOLD_BYTES)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import ctypes
 import fcntl
 import os
 import queue
@@ -15,42 +14,30 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any
 
 from millstream_server.runtime.system.interfaces import DirectoryLock, File, T, run_in_turn
+from millstream_server.runtime.system.platform import (
+    SESSION_CLOCK,
+    WRITE_BUFFERS_MAX,
+    drop_cached_pages,
+    preallocate,
+    sync_all,
+    sync_data,
+)
 
-_FALLOC_FL_KEEP_SIZE = 1
-_IOV_MAX = 1024
 # Unit of ``st_blocks``; does not depend on the block size of the file system.
 _STAT_BLOCK_BYTES = 512
-
-
-def _load_fallocate() -> Callable[[int, int, int, int], int] | None:
-    try:
-        function = ctypes.CDLL(None, use_errno=True).fallocate
-    except (OSError, AttributeError):  # not glibc
-        return None
-    function.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
-    function.restype = ctypes.c_int
-    return function
-
-
-_fallocate = _load_fallocate()
-
-
-# CLOCK_BOOTTIME exists on Linux only. With CLOCK_MONOTONIC the machine must not be suspended.
-_SESSION_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 class SystemClock:
     """The machine's clocks.
 
-    Monotonic time continues while the machine is suspended (CLOCK_BOOTTIME), whereas Python's own
-    monotonic clock stops. With that clock, a leader on a laptop or virtual machine would wake up,
-    consider a long-expired session valid, and serve requests although another leader has been
-    elected.
+    Monotonic time continues while the machine is suspended, whereas Python's own monotonic clock
+    stops. With that clock, a leader on a laptop or virtual machine would wake up, consider a
+    long-expired session valid, and serve requests although another leader has been elected.
     """
 
     def monotonic_ms(self) -> int:
         """See ``Clock``."""
-        return time.clock_gettime_ns(_SESSION_CLOCK) // 1_000_000
+        return time.clock_gettime_ns(SESSION_CLOCK) // 1_000_000
 
     def wall_ms(self) -> int:
         """See ``Clock``."""
@@ -82,7 +69,7 @@ class SystemFile:
         if len(buffers) == 1:
             done, total = os.pwrite(self._descriptor, buffers[0], position), len(buffers[0])
         else:
-            done = os.pwritev(self._descriptor, buffers[:_IOV_MAX], position)
+            done = os.pwritev(self._descriptor, buffers[:WRITE_BUFFERS_MAX], position)
             total = sum(map(len, buffers))
         if done < total:  # after a short write, the next write continues or raises the error
             rest = memoryview(b"".join(buffers))
@@ -99,12 +86,11 @@ class SystemFile:
 
     def sync(self) -> None:
         """See ``File``."""
-        os.fdatasync(self._descriptor)
+        sync_data(self._descriptor)
 
     def allocate(self, position: int, length: int) -> None:
         """See ``File``."""
-        if _fallocate is not None:
-            _fallocate(self._descriptor, _FALLOC_FL_KEEP_SIZE, position, length)
+        preallocate(self._descriptor, position, length)
 
     def reserved(self) -> int:
         """See ``File``."""
@@ -114,7 +100,7 @@ class SystemFile:
 
     def drop_cache(self) -> None:
         """See ``File``."""
-        os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+        drop_cached_pages(self._descriptor)
 
     def close(self) -> None:
         """See ``File``."""
@@ -175,7 +161,7 @@ class SystemFiles:
         """See ``Files``."""
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(descriptor)
+            sync_all(descriptor)
         finally:
             os.close(descriptor)
 

@@ -23,6 +23,7 @@ from millstream.transport.strangers import CLOSED, STALLED, Stranger, Strangers
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
+from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
 
 _KEEPALIVE_PROBES = 3
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
@@ -331,13 +332,9 @@ class Http1Connection(Accepted):
 
 
 def _set_options(endpoint: socket.socket, limits: Limits) -> None:
-    endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # HTTP/1.1 has no pings, and a host that vanished would keep a quiet stream open.
-    endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    if limits.keepalive_s and hasattr(socket, "TCP_KEEPIDLE"):
-        for option, value in (
-            (socket.TCP_KEEPIDLE, limits.keepalive_s),
-            (socket.TCP_KEEPINTVL, limits.keepalive_timeout_s / _KEEPALIVE_PROBES),
-            (socket.TCP_KEEPCNT, _KEEPALIVE_PROBES),
-        ):
-            endpoint.setsockopt(socket.IPPROTO_TCP, option, math.ceil(value))
+    set_socket_option(endpoint, socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if limits.keepalive_s:
+        interval_s = math.ceil(limits.keepalive_timeout_s / _KEEPALIVE_PROBES)
+        set_keepalive_times(endpoint, math.ceil(limits.keepalive_s), interval_s, _KEEPALIVE_PROBES)

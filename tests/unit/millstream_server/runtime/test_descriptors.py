@@ -5,11 +5,12 @@ import sys
 
 from structlog.testing import capture_logs
 
-from millstream_server.runtime.system.descriptors import DescriptorWatch, open_descriptors
+from millstream_server.runtime.system.descriptors import DescriptorWatch
+from millstream_server.runtime.system.platform import open_descriptors
 
 PROGRAM = """
 import resource
-from millstream_server.runtime.system.descriptors import raise_descriptor_limit
+from millstream_server.runtime.system.platform import raise_descriptor_limit
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 200))
 print(raise_descriptor_limit(), *resource.getrlimit(resource.RLIMIT_NOFILE))
 """

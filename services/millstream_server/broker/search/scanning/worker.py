@@ -15,6 +15,7 @@ from millstream_server.runtime.system.memory import (
     collect_garbage_rarely,
     keep_big_blocks_on_the_heap,
 )
+from millstream_server.runtime.system.platform import prefer_as_oom_victim
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
@@ -44,8 +45,7 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 def main() -> None:
     """Serve the broker until it closes the socket."""
     # If memory runs out, the kernel spares the broker.
-    with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
-        score.write("1000")
+    prefer_as_oom_victim()
     keep_big_blocks_on_the_heap()
     collect_garbage_rarely()
     broker = socket.socket(fileno=0)

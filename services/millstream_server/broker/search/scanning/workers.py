@@ -16,6 +16,7 @@ import structlog
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.search.scanning.worker_wire import LENGTH
+from millstream_server.runtime.system.platform import schedule_as_batch
 
 _MODULE = "millstream_server.broker.search.scanning.worker"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
@@ -43,7 +44,7 @@ class _Worker:
         with contextlib.suppress(OSError):
             os.setpriority(os.PRIO_PROCESS, self._process.pid, os.nice(0) + _NICENESS)
             # With this policy, a worker that wakes up does not interrupt the broker.
-            os.sched_setscheduler(self._process.pid, os.SCHED_BATCH, os.sched_param(0))
+            schedule_as_batch(self._process.pid)
         self._socket.setblocking(False)
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:

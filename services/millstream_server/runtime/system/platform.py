@@ -1,0 +1,274 @@
+"""Everything that differs between Linux and macOS. No other module of the server may use a call,
+constant or path that only one of them has.
+
+Each choice is made at import, from the names that Python offers. Tests can therefore run the code
+for macOS on Linux, by removing those names.
+"""
+
+import ctypes
+import errno
+import fcntl
+import os
+import resource
+import signal
+import socket
+import sys
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+# Only macOS has this command.
+_F_FULLFSYNC: int = getattr(fcntl, "F_FULLFSYNC", 0)
+_IS_MACOS = bool(_F_FULLFSYNC)
+_C_LIBRARY = ctypes.CDLL(None)
+
+
+def _c_function(name: str, *argument_types: Any) -> Callable[..., int] | None:
+    """Return a function of the C library that returns an int, or None if it does not exist."""
+    function = getattr(_C_LIBRARY, name, None)
+    if function is not None:
+        function.argtypes = argument_types
+    return function
+
+
+# ---- the clock
+
+#: A monotonic clock that continues while the machine sleeps. CLOCK_MONOTONIC does so on macOS, but
+#: not on Linux. ``time.monotonic`` stops on both.
+SESSION_CLOCK: int = time.CLOCK_MONOTONIC if _IS_MACOS else time.CLOCK_BOOTTIME
+
+# ---- files
+
+#: The most buffers that one ``pwritev`` accepts (IOV_MAX). Both systems have the same limit.
+WRITE_BUFFERS_MAX = 1024
+_FALLOC_FL_KEEP_SIZE = 1
+_MACOS_PATH_BYTES_MAX = 1024
+# File systems without F_FULLFSYNC, such as SMB and WebDAV, do not agree on the error.
+_NOT_SUPPORTED = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL})
+_fallocate = _c_function("fallocate", ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+
+
+def _full_sync(descriptor: int) -> None:
+    """Sync on macOS, where fsync leaves the data in the drive's cache.
+
+    Like SQLite, this falls back to fsync on a file system that lacks F_FULLFSYNC. Unlike SQLite, it
+    raises all other errors, because a second sync can succeed although the data was lost.
+    """
+    try:
+        fcntl.fcntl(descriptor, _F_FULLFSYNC)
+    except OSError as error:
+        if error.errno not in _NOT_SUPPORTED:
+            raise
+        os.fsync(descriptor)
+
+
+#: Writes the data and the size of a file to the disk. Raises OSError.
+sync_data: Callable[[int], None] = _full_sync if _IS_MACOS else os.fdatasync
+#: Writes a file or a folder to the disk, with all of its metadata. Raises OSError.
+sync_all: Callable[[int], None] = _full_sync if _IS_MACOS else os.fsync
+
+
+def preallocate(descriptor: int, position: int, length: int) -> None:
+    """Reserve disk blocks without changing the file's size. Does nothing on macOS, or on a file
+    system that does not support it."""
+    if _fallocate is not None:
+        _fallocate(descriptor, _FALLOC_FL_KEEP_SIZE, position, length)
+
+
+def drop_cached_pages(descriptor: int) -> None:
+    """Drop a file's clean pages from the page cache. Does nothing on macOS."""
+    if not _IS_MACOS:
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def path_of(descriptor: int) -> str:
+    """Return the path of an open file. Raises OSError, which macOS also does for a pipe."""
+    if command := getattr(fcntl, "F_GETPATH", 0):
+        path = fcntl.fcntl(descriptor, command, bytes(_MACOS_PATH_BYTES_MAX))
+        return os.fsdecode(path.partition(b"\0")[0])
+    return os.readlink(f"/proc/self/fd/{descriptor}")
+
+
+def grow_pipe(descriptor: int, size_bytes: int) -> None:
+    """Enlarge a pipe's buffer, except on macOS. Raises OSError if the descriptor is not a pipe, or
+    if the system's limits forbid the size."""
+    if not _IS_MACOS and fcntl.fcntl(descriptor, fcntl.F_GETPIPE_SZ) < size_bytes:
+        fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, size_bytes)
+
+
+def memory_folder() -> str | None:
+    """Return a folder whose files are kept in memory, or None if there is none, as on macOS."""
+    return "/dev/shm" if os.path.isdir("/dev/shm") else None
+
+
+# ---- file descriptors
+
+# The limit that macOS always accepts (OPEN_MAX). Its default is 256, with no hard limit.
+_MACOS_DESCRIPTORS_MAX = 10_240
+
+
+def descriptor_limit() -> int:
+    """Return the number of descriptors that this process may open."""
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return _MACOS_DESCRIPTORS_MAX if soft == resource.RLIM_INFINITY else soft
+
+
+def raise_descriptor_limit() -> int:
+    """Raise the soft limit of this process as far as possible, and return it. Shells and service
+    managers keep the soft limit low for programs that use ``select``."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for wanted in (hard, _MACOS_DESCRIPTORS_MAX):
+        if wanted != resource.RLIM_INFINITY and wanted > descriptor_limit():
+            with suppress(ValueError, OSError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    return descriptor_limit()
+
+
+def open_descriptors() -> int:
+    """Return the number of open descriptors of this process, or 0 if the system does not report
+    it."""
+    try:
+        return len(os.listdir("/dev/fd" if _IS_MACOS else "/proc/self/fd"))
+    except FileNotFoundError:
+        return 0
+
+
+# ---- sockets
+
+#: True if a server can listen on an address while an idle socket is bound to it. Linux allows that
+#: if both sockets have SO_REUSEADDR. On macOS, the server's ``bind`` fails.
+CAN_SHARE_BOUND_PORT = not _IS_MACOS
+_KEEPALIVE_IDLE: int = getattr(socket, "TCP_KEEPALIVE" if _IS_MACOS else "TCP_KEEPIDLE")
+
+
+def set_socket_option(endpoint: socket.socket, level: int, option: int, value: int) -> None:
+    """Set an option of a connection. If the peer has already reset the connection, macOS fails with
+    EINVAL. That error is ignored, because the next read reports the reset."""
+    try:
+        endpoint.setsockopt(level, option, value)
+    except OSError as error:
+        if not _IS_MACOS or error.errno != errno.EINVAL:
+            raise
+
+
+def set_keepalive_times(endpoint: socket.socket, idle_s: int, interval_s: int, probes: int) -> None:
+    """Set when TCP keepalive starts, how often it probes, and after how many probes it fails."""
+    set_socket_option(endpoint, socket.IPPROTO_TCP, _KEEPALIVE_IDLE, idle_s)
+    set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, interval_s)
+    set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_KEEPCNT, probes)
+
+
+# ---- memory
+
+#: True if Prometheus's client library can measure this process, which it does through /proc.
+HAS_PROC_FILES = not _IS_MACOS
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
+_PROC_PIDTASKINFO = 4
+# The size of ``struct proc_taskinfo``, which begins with the virtual and the resident size.
+_TASK_INFO_WORDS = 12
+
+
+def set_allocator_thresholds(mmap_bytes: int, trim_bytes: int) -> bool:
+    """Set the thresholds of glibc's allocator. Returns False with any other C library."""
+    mallopt = _c_function("mallopt", ctypes.c_int, ctypes.c_int)
+    return mallopt is not None and bool(
+        mallopt(_M_MMAP_THRESHOLD, mmap_bytes) and mallopt(_M_TRIM_THRESHOLD, trim_bytes)
+    )
+
+
+def memory_sizes() -> tuple[int, int] | None:
+    """Return the virtual and the resident size of this process on macOS, in bytes. Returns None if
+    the system does not report them in this way."""
+    arguments = (ctypes.c_int, ctypes.c_int, ctypes.c_uint64, ctypes.c_void_p, ctypes.c_int)
+    pidinfo = _c_function("proc_pidinfo", *arguments)
+    info = (ctypes.c_uint64 * _TASK_INFO_WORDS)()
+    size = ctypes.sizeof(info)
+    if pidinfo is None or pidinfo(os.getpid(), _PROC_PIDTASKINFO, 0, info, size) != size:
+        return None
+    return info[0], info[1]
+
+
+def prefer_as_oom_victim() -> None:
+    """Ask Linux to kill this process first when memory runs out."""
+    if not _IS_MACOS:
+        with suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
+            score.write("1000")
+
+
+# ---- child processes
+
+# Each of these programs arranges to be killed when its parent exits, and then becomes the command
+# in ``argv[2:]``, with the same process id. Doing that between fork and exec would run Python in a
+# forked child of a process with threads, which is not safe.
+
+# argv[1] is the parent's process id.
+_BECOME_ON_LINUX = """
+import ctypes, os, signal, sys
+ctypes.CDLL(None).prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG
+if os.getppid() != int(sys.argv[1]):  # the parent died before the request
+    sys.exit(1)
+os.execv(sys.argv[2], sys.argv[2:])
+"""
+# macOS has no such request, so a watcher process waits on two pipes. The parent holds the other end
+# of argv[1], and the command holds that of the second pipe. The watcher survives the SIGTERM that
+# its process group gets, because the parent can die while the command is still stopping.
+_BECOME_ON_MACOS = """
+import os, select, signal, sys
+parent = int(sys.argv[1])
+command, held = os.pipe()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+if os.fork() == 0:
+    os.close(held)
+    pipes = select.poll()
+    pipes.register(parent, select.POLLIN)
+    pipes.register(command, select.POLLIN)
+    if parent in dict(pipes.poll()):
+        os.killpg(os.getpgrp(), signal.SIGKILL)
+    os._exit(0)
+signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+os.close(parent)
+os.set_inheritable(held, True)
+os.execv(sys.argv[2], sys.argv[2:])
+"""
+
+
+@cache
+def _lifeline() -> int:
+    """Return the reading end of a pipe whose writing end stays open until this process exits."""
+    return os.pipe()[0]
+
+
+def exiting_with_parent(command: list[str]) -> tuple[list[str], list[int]]:
+    """Wrap a command so that it is killed when this process exits. Returns the new command, and the
+    descriptors that it must inherit.
+
+    Start it in a new session, and from a thread that lives as long as the command should. Linux
+    sends the signal when the *thread* that started the command exits.
+    """
+    python = [sys.executable, "-I", "-S", "-c"]
+    if _IS_MACOS:
+        lifeline = _lifeline()
+        return [*python, _BECOME_ON_MACOS, str(lifeline), *command], [lifeline]
+    return [*python, _BECOME_ON_LINUX, str(os.getpid()), *command], []
+
+
+def signal_group(group: int, number: signal.Signals) -> None:
+    """Send a signal to a process group, unless all of its processes have exited."""
+    try:
+        os.killpg(group, number)
+    except ProcessLookupError:
+        pass
+    except PermissionError:
+        # macOS reports this for a group whose processes have exited, but were not yet waited for.
+        if not _IS_MACOS:
+            raise
+
+
+def schedule_as_batch(pid: int) -> None:
+    """Keep a process from interrupting others when it wakes up. Does nothing on macOS. Raises
+    OSError."""
+    if not _IS_MACOS:
+        os.sched_setscheduler(pid, os.SCHED_BATCH, os.sched_param(0))
