@@ -23,6 +23,18 @@ _START_S_MAX = 30.0
 _CLEAN_UP_S_MAX = 2.0
 
 
+def _disconnect(descriptor: int) -> None:
+    """Shut down a socket without closing its descriptor. Raises OSError."""
+    with socket.socket(fileno=os.dup(descriptor)) as endpoint:
+        try:
+            endpoint.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            # macOS cannot shut down a listener. Replacing it with an unused socket frees its port.
+            with socket.socket() as unused:
+                unused.setblocking(False)
+                os.dup2(unused.fileno(), descriptor, inheritable=False)
+
+
 class _Loop(asyncio.SelectorEventLoop):
     """An event loop that can be cut off from the network."""
 
@@ -36,13 +48,11 @@ class _Loop(asyncio.SelectorEventLoop):
     def cut_off(self) -> None:
         """Shut down all connections and prevent new ones. The loop must have stopped."""
         self._is_cut = True
-        for listener in self._listeners:
+        listeners = {listener.fileno() for listener in self._listeners}
+        # The descriptors stay open, because their owners close them.
+        for descriptor in listeners | {key.fd for key in self._sockets.get_map().values()}:
             with suppress(OSError):
-                listener.shutdown(socket.SHUT_RDWR)
-        for key in tuple(self._sockets.get_map().values()):
-            # The sockets are only shut down, because their owners close them.
-            with suppress(OSError), socket.socket(fileno=os.dup(key.fd)) as connection:
-                connection.shutdown(socket.SHUT_RDWR)
+                _disconnect(descriptor)
 
     async def sock_accept(self, sock: socket.socket) -> tuple[socket.socket, Any]:
         """See ``asyncio.AbstractEventLoop``."""

@@ -131,8 +131,8 @@ def _limit_descriptors():
 
 
 def _bind_exclusively():
-    """SO_REUSEADDR does not let two sockets bind the same address. Each bound socket owns a name in
-    Linux's abstract namespace, so that this holds between processes too."""
+    """SO_REUSEADDR does not let two sockets bind the same address. Linux enforces that only once a
+    socket listens. Until then, the socket owns an abstract name that other processes see too."""
     bind, close = socket.socket.bind, socket.socket.close
     claims = weakref.WeakKeyDictionary()
 
@@ -142,12 +142,27 @@ def _bind_exclusively():
             bind(claim, f"\0fake-macos {address[0]} {address[1]}")
         bind(endpoint, address)
 
-    def close_and_release(endpoint):
-        if claim := claims.pop(endpoint, None):
-            close(claim)
-        close(endpoint)
+    def releasing(method):
+        def call(endpoint, *arguments):
+            method(endpoint, *arguments)
+            if claim := claims.pop(endpoint, None):
+                close(claim)
 
-    socket.socket.bind, socket.socket.close = bind_alone, close_and_release
+        return call
+
+    socket.socket.bind = bind_alone
+    socket.socket.listen, socket.socket.close = releasing(socket.socket.listen), releasing(close)
+
+
+def _keep_listeners_from_shutting_down():
+    shutdown = socket.socket.shutdown
+
+    def shutdown_connection(endpoint, how):
+        if endpoint.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+            raise _error(errno.ENOTCONN)
+        shutdown(endpoint, how)
+
+    socket.socket.shutdown = shutdown_connection
 
 
 _record("start", " ".join(sys.orig_argv))
@@ -157,3 +172,4 @@ _record_syncs()
 _replace_c_library()
 _limit_descriptors()
 _bind_exclusively()
+_keep_listeners_from_shutting_down()
