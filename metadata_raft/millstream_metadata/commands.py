@@ -180,6 +180,7 @@ def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "controller_elected": commands_nodes.apply_controller_elected,
     "register_node": commands_nodes.apply_register_node,
+    "set_node_listeners": commands_nodes.apply_set_node_listeners,
     "fence_node": commands_nodes.apply_fence_node,
     "unfence_node": commands_nodes.apply_unfence_node,
     "drain_node": commands_nodes.apply_drain_node,

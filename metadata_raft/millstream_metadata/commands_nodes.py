@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from millstream_metadata import elections
 from millstream_metadata.image import NodeState
 from millstream_metadata.image_builder import ImageBuilder
+from millstream_metadata.image_codec import listeners_of
 from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -101,6 +102,16 @@ def _remove_truncated_replicas(builder: ImageBuilder, command: pb.RegisterNode) 
             changed = elections.after_unclean_restart(partition, command.node_id, builder.nodes)
             if changed is not partition:
                 builder.put_partition(log.topic_id, changed)
+
+
+def apply_set_node_listeners(builder: ImageBuilder, command: pb.SetNodeListeners) -> None:
+    """Store the named listeners of the incarnation that is registered."""
+    node = builder.nodes.get(command.node_id)
+    if node is None or node.incarnation_id != command.incarnation_id:
+        raise ServiceError(
+            Reason.STALE_NODE_EPOCH, f"node {command.node_id} registered again or is gone"
+        )
+    builder.put_node(replace(node, listeners=listeners_of(command.listeners)))
 
 
 def apply_fence_node(builder: ImageBuilder, command: pb.FenceNode) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from millstream_metadata.decide_version import supported_version
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.metadata_version import FIRST_VERSION
+from millstream_metadata.metadata_version import FIRST_VERSION, LISTENERS_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -92,7 +92,24 @@ def decide_registration(
             )
         )
     )
-    return tuple(commands)
+    return (*commands, *decide_listeners(image, registration))
+
+
+def decide_listeners(image: Image, registration: pb.Registration) -> Commands:
+    """The command that stores the named listeners of a node, if the image lacks them and the
+    metadata version allows it. The controller decides this again with every heartbeat, because the
+    version may be raised long after the registration."""
+    if not registration.listeners or image.metadata_version < LISTENERS_VERSION:
+        return ()
+    known = image.nodes.get(registration.node_id)
+    if known and known.incarnation_id == registration.incarnation_id and known.listeners:
+        return ()
+    command = command_pb.SetNodeListeners(
+        node_id=registration.node_id,
+        incarnation_id=registration.incarnation_id,
+        listeners=registration.listeners,
+    )
+    return (command_pb.MetadataCommand(set_node_listeners=command),)
 
 
 def decide_heartbeat(node: NodeState, heartbeat: pb.NodeHeartbeat) -> Commands:

@@ -23,6 +23,16 @@ FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
 
 
+class NamedListener(Struct, frozen=True):
+    """The advertised addresses of one listener of a node. Port 0: it lacks that protocol."""
+
+    name: str
+    host: str = ""
+    port: int = 0
+    kafka_host: str = ""
+    kafka_port: int = 0
+
+
 class NodeState(Struct, frozen=True):
     """The registration of a broker or coordinator."""
 
@@ -62,6 +72,15 @@ class NodeState(Struct, frozen=True):
     # The address that Kafka clients connect to; port 0: the node has no Kafka listener.
     kafka_host: str = ""
     kafka_port: int = 0
+    # All listeners except the first, which the fields above describe.
+    listeners: tuple[NamedListener, ...] = ()
+
+    def listener(self, name: str) -> NamedListener:
+        """The addresses of the listener with this name, or of the first listener for the empty
+        name. Both ports are 0 if the node lacks the listener."""
+        if not name:
+            return NamedListener("", self.host, self.port, self.kafka_host, self.kafka_port)
+        return next((one for one in self.listeners if one.name == name), NamedListener(name))
 
     @property
     def address(self) -> str:

@@ -9,12 +9,13 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from google.protobuf.message import DecodeError
-from msgspec.structs import force_setattr, replace
+from msgspec.structs import asdict, force_setattr, replace
 
 from millstream_metadata.image import (
     FLUSH_FSYNC,
     FLUSH_PAGE_CACHE,
     Image,
+    NamedListener,
     NodeState,
     PartitionState,
     Reassignment,
@@ -277,6 +278,7 @@ def _node_record(node: NodeState) -> pb.NodeRecord:
         registered_version=node.registered_version,
         session_timeout_ms=node.session_timeout_ms,
         decommissioning=node.decommissioning,
+        listeners=listener_records(node.listeners),
     )
 
 
@@ -301,6 +303,20 @@ def _node_of(record: pb.NodeRecord) -> NodeState:
         registered_version=record.registered_version,
         session_timeout_ms=record.session_timeout_ms,
         decommissioning=record.decommissioning,
+        listeners=listeners_of(record.listeners),
+    )
+
+
+def listener_records(listeners: Iterable[NamedListener]) -> list[pb.ListenerRecord]:
+    """The named listeners of a node as messages."""
+    return [pb.ListenerRecord(**asdict(listener)) for listener in listeners]
+
+
+def listeners_of(records: Iterable[pb.ListenerRecord]) -> tuple[NamedListener, ...]:
+    """The inverse of ``listener_records``."""
+    return tuple(
+        NamedListener(one.name, one.host, one.port, one.kafka_host, one.kafka_port)
+        for one in records
     )
 
 

@@ -51,6 +51,7 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "expire_sessions": 1,
     "raise_metadata_version": 2,
     "change_security": SECURITY_VERSION,
+    "set_node_listeners": LISTENERS_VERSION,
 }
 
 

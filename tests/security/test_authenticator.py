@@ -12,6 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.runtime.network.node_secret import NodeSecret
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from millstream_server.security.authentication import scram
 from millstream_server.security.authentication.authenticator import Authenticator
 from millstream_server.security.authentication.node_logins import NodeLogins
@@ -34,8 +35,9 @@ VALID = [basic(b"ada:right"), f"Bearer {TOKEN}", "bearer admin-token"]
 
 
 class Node:
-    def __init__(self, admin_token="admin-token", **settings):
-        config = SecurityConfig("required", admin_token_hash=hash_of(admin_token), **settings)
+    def __init__(self, admin_token="admin-token", decoy_key=b"key", **settings):
+        config = SecurityConfig(admin_token_hash=hash_of(admin_token), decoy_key=decoy_key)
+        self.listener = ListenerPolicy("", "required", **settings)
         token = Mock(user="ada", secret_hash=hash_of(TOKEN), expires_at_ms=0)
         state = Mock(credentials={("ada", MECHANISM): STORED}, tokens={TOKEN_ID: token})
         self.images, self.audit = AsyncMock(), Mock()
@@ -44,7 +46,7 @@ class Node:
 
     async def error(self, header, caller=LOCAL):
         try:
-            assert await self.authenticator.log_in(caller, header)
+            assert await self.authenticator.log_in(caller._replace(listener=self.listener), header)
         except ServiceError as error:
             return error
         return None

@@ -25,6 +25,7 @@ from millstream_server.cli.invocation.invocation import CONNECTION_SECTION, GENE
 from millstream_server.cli.main import PROGRAM, app
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.node.config import NodeConfig
+from millstream_server.node.listener_syntax import OVERRIDABLE
 from tests.cluster.replicated import wait_until
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
@@ -92,6 +93,11 @@ def node_keys() -> Iterator[tuple[str, str, str, str]]:
         yield f"`{key}`", *values, one.description or ""
 
 
+def listener_keys() -> Iterator[tuple[str, str]]:
+    for setting, description in OVERRIDABLE.items():
+        yield f"`listener.name.NAME.{setting}`", description
+
+
 def topic_keys() -> Iterator[tuple[str, str, str, str]]:
     for one in TOPIC_CONFIG_KEYS.values():
         high = one.maximum if one.maximum < 2**63 - 1 else None
@@ -123,7 +129,7 @@ def configuration() -> str:
 
 Settings have Kafka's names where the meaning is the same. An unknown setting causes an error, which suggests the most similar known name.
 
-- [Nodes](#nodes)
+- [Nodes](#nodes): [settings of one listener](#settings-of-one-listener)
 - [Topics](#topics)
 - [Clients](#clients): [all](#all-clients), [producers](#producers), [consumers](#consumers)
 
@@ -146,6 +152,12 @@ As in Java, a backslash at the end of a line in a `.properties` file continues t
 part of the value.
 
 {table(titles, node_keys())}
+### Settings of one listener
+
+These settings override the node's setting of the same name for one [listener](listeners.md). `NAME` is the listener's name in lower case. In the
+environment, `listener.name.external.tls.client.auth` is `MILLSTREAM_LISTENER__NAME__EXTERNAL__TLS__CLIENT__AUTH`.
+
+{table(("setting", "meaning"), listener_keys())}
 ## Topics
 
 If a topic does not set a value, the corresponding node setting applies, such as `log.retention.ms` for `retention.ms`. If neither is

@@ -98,7 +98,8 @@ class BrokerServicer:
     async def fetch(self, stream: Stream, caller: Caller) -> None:
         """Push batches to a consumer."""
         with self._open_stream("fetch"):
-            await FetchStream(self._replicas, stream, caller.access, caller.account).run()
+            listener = caller.listener.name
+            await FetchStream(self._replicas, stream, caller.access, caller.account, listener).run()
 
     async def subscribe(
         self, request: pb.SubscribeRequest, caller: Caller

@@ -30,8 +30,11 @@ class ClusterWatch:
         all_topics: bool,
         voters: Sequence[tuple[int, str]],
         access: Access = UNRESTRICTED,
+        listener: str = "",
     ) -> None:
-        """A topic that ``access`` does not permit is treated as missing."""
+        """A topic that ``access`` does not permit is treated as missing. ``listener`` selects
+        the addresses of the nodes."""
+        self._listener = listener
         self._access = access
         self._names = frozenset(names)
         self._all_topics = all_topics
@@ -58,7 +61,7 @@ class ClusterWatch:
             cluster_id=image.cluster_id,
             history=History.of(image).encode(),
             diverged=seen is not None and seen.diverges_from(image),
-            nodes=node_messages(image, self._voters.items()),
+            nodes=node_messages(image, self._voters.items(), self._listener),
             topics=[
                 topic_message(topic, with_isr=False)
                 for topic in sorted(topics, key=lambda one: one.name)
@@ -92,9 +95,11 @@ class ClusterWatch:
         for node_id in sorted(self._changed_nodes | self._removed_nodes):
             node = image.nodes.get(node_id)
             if node is not None:
-                response.nodes.append(node_message(node))
+                response.nodes.append(node_message(node, self._listener))
             elif node_id in self._voters:
-                response.nodes.append(metadata_node_message(node_id, self._voters[node_id]))
+                response.nodes.append(
+                    metadata_node_message(node_id, self._voters[node_id], self._listener)
+                )
             else:
                 response.removed_node_ids.append(node_id)
         for topic_id in sorted(self._changed_topics | self._removed_topics):

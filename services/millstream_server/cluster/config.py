@@ -59,8 +59,6 @@ class ClusterConfig(Struct, frozen=True):
     topic_configs: dict[str, str] = field(default_factory=dict)
     # The part of this node's configuration that clients may read, by key.
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
-    # Only used to describe the node's address.
-    has_tls: bool = False
     # Only used to describe a node that has no log directory.
     data_dir: str = ""
 

@@ -29,7 +29,9 @@ from millstream_server.cluster.coordinators import (
 )
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD
 from millstream_server.cluster.lag_collection import collect_lag
+from millstream_server.cluster.listener_addresses import grpc_address
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.network.addresses import join_address
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
@@ -249,10 +251,11 @@ class GroupFront:
                     raise ServiceError(Reason.COORDINATOR_LOADING, "the group is being loaded")
                 return None
             if len(self._forwarded) >= self._relays_max:  # before the member has joined
+                address = join_address(*grpc_address(owner, caller.listener.name))
                 raise ServiceError(
                     Reason.THROTTLED,
                     f"{len(self._forwarded)} members are connected through this node: connect to "
-                    f"the coordinator, {owner.address}",
+                    f"the coordinator, {address}",
                 )
             channel = self._channels.to(owner.node_id, owner.address)
             method: Any = channel.stream_stream(GROUP_SERVICE.path("Session"))

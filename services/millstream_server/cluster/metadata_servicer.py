@@ -16,6 +16,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
+from millstream_server.cluster.listener_addresses import quorum_for, version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.public_messages import (
     node_message,
@@ -70,7 +71,7 @@ class MetadataServicer:
         self, request: public.WatchClusterRequest, caller: Caller
     ) -> AsyncIterator[public.WatchClusterResponse]:
         """Yield the state of the cluster, and then each change of it."""
-        async for response in self._watches.watch(request, caller.access):
+        async for response in self._watches.watch(request, caller.access, caller.listener.name):
             yield response
 
     async def describe_cluster(
@@ -83,7 +84,7 @@ class MetadataServicer:
             version=image.version,
             controller_id=image.controller_id or None,
             controller_epoch=image.controller_epoch,
-            nodes=node_messages(image, self._voters),
+            nodes=node_messages(image, self._voters, caller.listener.name),
             loads=replica_listing.broker_loads(image) if request.include_loads else (),
         )
 
@@ -193,8 +194,16 @@ class MetadataServicer:
         check_group_id(request.group_id)
         image = await ensure_shards(self._plane, self._left_ms(caller))
         lease, owner = coordinator_of(image, request.group_id)
+        listener = caller.listener.name
+        if listener and not owner.listener(listener).port:
+            raise ServiceError(
+                Reason.COORDINATOR_LOADING,
+                version_problem(image, listener)
+                or f"the group's coordinator, node {owner.node_id}, has no listener {listener}: "
+                "add it to listeners on every broker and coordinator",
+            )
         return public.FindCoordinatorResponse(
-            node=node_message(owner), shard=lease.shard, shard_epoch=lease.shard_epoch
+            node=node_message(owner, listener), shard=lease.shard, shard_epoch=lease.shard_epoch
         )
 
     async def elect_leaders(
@@ -240,7 +249,8 @@ class MetadataServicer:
         self, request: public.DescribeQuorumRequest, caller: Caller
     ) -> public.DescribeQuorumResponse:
         """Return the state of the metadata quorum."""
-        return (await self._plane.describe_quorum()).quorum
+        quorum = (await self._plane.describe_quorum()).quorum
+        return quorum_for(quorum, self._plane.image, caller.listener.name)
 
     async def unregister_node(
         self, request: public.UnregisterNodeRequest, caller: Caller

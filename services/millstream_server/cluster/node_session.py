@@ -14,6 +14,7 @@ import grpc
 import structlog
 
 from millstream_metadata.decide_version import own_report
+from millstream_metadata.image_codec import listener_records
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -279,6 +280,7 @@ class NodeSessionClient:
             port=self._identity.port,
             kafka_host=self._identity.kafka_host,
             kafka_port=self._identity.kafka_port,
+            listeners=listener_records(self._identity.listeners),
             rack=self._identity.rack,
             version=self._identity.version,
             directory_id=self._registration.directory_id,

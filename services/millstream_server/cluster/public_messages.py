@@ -6,6 +6,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
 from millstream_metadata.stored_configs import as_set
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.cluster.listener_addresses import grpc_address, no_address
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 
@@ -25,13 +26,14 @@ def role_numbers(roles: Iterable[str]) -> list[public.NodeRole.ValueType]:
     return sorted(_ROLES[role] for role in roles)
 
 
-def node_message(node: NodeState) -> public.Node:
-    """A registered node."""
+def node_message(node: NodeState, listener: str) -> public.Node:
+    """A registered node, for the clients of a listener."""
+    host, port = grpc_address(node, listener)
     return public.Node(
         node_id=node.node_id,
         roles=role_numbers(node.roles),
-        host=node.host,
-        port=node.port,
+        host=host,
+        port=port,
         rack=node.rack,
         epoch=node.epoch,
         fenced=node.fenced,
@@ -41,9 +43,9 @@ def node_message(node: NodeState) -> public.Node:
     )
 
 
-def metadata_node_message(node_id: int, address: str) -> public.Node:
+def metadata_node_message(node_id: int, address: str, listener: str) -> public.Node:
     """Describe a node that has only the metadata role. Such nodes do not register."""
-    host, port = split_address(address)
+    host, port = no_address(node_id, listener) if listener else split_address(address)
     return public.Node(
         node_id=node_id,
         roles=[public.NODE_ROLE_METADATA],
@@ -52,12 +54,14 @@ def metadata_node_message(node_id: int, address: str) -> public.Node:
     )
 
 
-def node_messages(image: Image, voters: Iterable[tuple[int, str]]) -> list[public.Node]:
+def node_messages(
+    image: Image, voters: Iterable[tuple[int, str]], listener: str
+) -> list[public.Node]:
     """All nodes, sorted by id."""
-    nodes = {node_id: node_message(node) for node_id, node in image.nodes.items()}
+    nodes = {node_id: node_message(node, listener) for node_id, node in image.nodes.items()}
     for node_id, address in voters:
         if node_id not in nodes:
-            nodes[node_id] = metadata_node_message(node_id, address)
+            nodes[node_id] = metadata_node_message(node_id, address, listener)
     return [nodes[node_id] for node_id in sorted(nodes)]
 
 

@@ -9,6 +9,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.history import History
+from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.rpc.access import Access
 
@@ -33,7 +34,7 @@ class WatchStreams:
         self._timer: asyncio.TimerHandle | None = None
 
     async def watch(
-        self, request: public.WatchClusterRequest, access: Access
+        self, request: public.WatchClusterRequest, access: Access, listener: str
     ) -> AsyncIterator[public.WatchClusterResponse]:
         """Yields everything watched, then its changes. Raises ServiceError."""
         if len(request.topics) > self._config.watch_topics_max:
@@ -50,7 +51,11 @@ class WatchStreams:
         except ValueError as error:
             raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
         watch = ClusterWatch(
-            request.topics, all_topics=request.all_topics, voters=self._voters, access=access
+            request.topics,
+            all_topics=request.all_topics,
+            voters=self._voters,
+            access=access,
+            listener=listener,
         )
         changed = asyncio.Event()
 
@@ -67,6 +72,8 @@ class WatchStreams:
             await self._plane.wait_for_version(1)
             if not request.accept_out_of_touch and not self._plane.in_touch():
                 raise out_of_touch()
+            if problem := version_problem(self._plane.image, listener):
+                raise ServiceError(Reason.UNAVAILABLE, problem, indeterminate=False)
             if seen is not None and seen.version > self._plane.image.version:
                 await self._catch_up()
             unsubscribe = self._plane.subscribe(note)

@@ -14,6 +14,7 @@ import structlog
 
 from millstream_metadata.decide_nodes import (
     decide_heartbeat,
+    decide_listeners,
     decide_registration,
     expire_sessions,
     fence,
@@ -54,12 +55,10 @@ class NodeSessionStream:
     """The open ``NodeSession`` stream of one node. ``ended`` resolves to the error with which the
     stream must close."""
 
-    def __init__(
-        self, node_id: int, node_epoch: int, metadata_versions: MetadataVersionReport
-    ) -> None:
-        self.node_id = node_id
+    def __init__(self, registration: pb.Registration, node_epoch: int) -> None:
+        self.registration = registration
+        self.node_id = registration.node_id
         self.node_epoch = node_epoch
-        self.metadata_versions = metadata_versions
         self.ended: asyncio.Future[ServiceError] = asyncio.get_running_loop().create_future()
         # For a node that wants to stop: the version since which it has led no partition and owned
         # no shard. Otherwise None. Once the node's own image has reached this version, the node may
@@ -130,7 +129,7 @@ class NodeLiveness:
         """The reports of the nodes whose current registration has an open stream, by node id."""
         image = self._controller.image
         return {
-            node_id: stream.metadata_versions
+            node_id: stream.registration.metadata_versions
             for node_id, stream in self._streams.items()
             if (node := image.node(node_id)) is not None and node.epoch == stream.node_epoch
         }
@@ -168,7 +167,7 @@ class NodeLiveness:
             raise ServiceError(Reason.STALE_NODE_EPOCH, "another incarnation has registered")
         timeout_ms = node.session_timeout_ms
         self.sessions.open(node.node_id, node.epoch, timeout_ms, self._clock.monotonic_ms())
-        stream = NodeSessionStream(node.node_id, node.epoch, registration.metadata_versions)
+        stream = NodeSessionStream(registration, node.epoch)
         replaced, self._streams[node.node_id] = self._streams.get(node.node_id), stream
         if replaced is not None:
             replaced.end(
@@ -202,7 +201,8 @@ class NodeLiveness:
             self.refusing_disks[node.node_id] = node.epoch
         else:
             self.refusing_disks.pop(node.node_id, None)
-        commands = decide_heartbeat(node, heartbeat)
+        commands = decide_listeners(self._controller.image, stream.registration)
+        commands += decide_heartbeat(node, heartbeat)
         if commands:
             await self._controller.commit(commands)
         else:

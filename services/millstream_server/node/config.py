@@ -13,19 +13,28 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.node.listener_checks import check_listeners
+from millstream_server.node.listener_syntax import parse_entries, split_override_key
+from millstream_server.node.listeners import Listener, listeners_of
 from millstream_server.runtime.network.addresses import (
-    EVERYWHERE,
     is_loopback,
     join_address,
     split_address,
 )
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
+from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
 from millstream_server.runtime.web.cors import checked_origin
-from millstream_server.security.config import AuthenticationMode, AuthorizationMode
+from millstream_server.security.config import AuthorizationMode
 
 Role = Literal["broker", "metadata", "coordinator"]
 FlushMode = Literal["fsync", "page_cache"]
 _BROKER_DEFAULTS = BrokerConfig()
+_LISTS_OF_LISTENERS = (
+    "listeners",
+    "advertised_listeners",
+    "kafka_listener",
+    "kafka_advertised_listener",
+)
 
 
 def _key(name: str, default: Any, description: str, **limits: Any) -> Any:
@@ -47,7 +56,8 @@ def _is_jwks_url(text: str) -> bool:
 class NodeConfig(BaseModel):
     """The configuration of a node. Attribute names are the setting names with underscores."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", populate_by_name=False)
+    # The only extra keys that pass validation are those of the form listener.name.NAME.SETTING.
+    model_config = ConfigDict(frozen=True, extra="allow", populate_by_name=False)
 
     node_id: int = _key("node.id", 1, "Id of the node, unique in the cluster.", ge=1, le=2**31 - 1)
     process_roles: tuple[Role, ...] = _key(
@@ -55,28 +65,35 @@ class NodeConfig(BaseModel):
     )
     data_dir: str = _key("data.dir", "millstream-data", "Folder for all data of the node.")
     listeners: str = _key(
-        "listeners", "127.0.0.1:9092", "host:port of the gRPC port; port 0: any free port."
+        "listeners",
+        "127.0.0.1:9092",
+        "The gRPC port of each listener, as `[NAME://]host:port`, separated by commas; port 0: any "
+        "free port. Nodes connect to each other only through the first entry, which needs no name.",
     )
     advertised_listeners: str = _key(
         "advertised.listeners",
         "",
-        "host:port that clients and other nodes connect to. Empty: the same as listeners.",
+        "The address that the clients of each listener connect to, as `[NAME://]host:port`, "
+        "separated by commas. Other nodes use that of the first listener. A listener without an "
+        "entry advertises its address in listeners.",
     )
     kafka_listener: str = _key(
         "kafka.listener",
         "",
-        "host:port of the Kafka port. Empty: disabled; port 0: any free port. Set it on every "
-        "broker and coordinator. Nodes with neither role ignore kafka.* settings.",
+        "The Kafka port of each listener, as `[NAME://]host:port`, separated by commas. Empty: "
+        "disabled; port 0: any free port. Set it on every broker and coordinator. Nodes with "
+        "neither role open no Kafka port.",
     )
     kafka_advertised_listener: str = _key(
         "kafka.advertised.listener",
         "",
-        "host:port that Kafka clients connect to. Empty: the same as kafka.listener. In that "
-        "case, if kafka.listener binds to all interfaces or to the same host as the gRPC "
-        "port, the host is taken from advertised.listeners.",
+        "The address that the Kafka clients of each listener connect to, as `[NAME://]host:port`, "
+        "separated by commas. A listener without an entry advertises its address in "
+        "kafka.listener. In that case, if it binds to all interfaces or to the same host as its "
+        "gRPC port, the host is taken from advertised.listeners.",
     )
     kafka_max_connections: int = _key(
-        "kafka.max.connections", 10_000, "Maximum number of connections to the Kafka port.", ge=1
+        "kafka.max.connections", 10_000, "Maximum number of connections to each Kafka port.", ge=1
     )
     kafka_request_max_bytes: int = _key(
         "kafka.request.max.bytes",
@@ -513,13 +530,25 @@ class NodeConfig(BaseModel):
             return tuple(part.strip() for part in value.split(",") if part.strip())
         return value
 
-    @field_validator(
-        "listeners",
-        "advertised_listeners",
-        "admin_listener",
-        "kafka_listener",
-        "kafka_advertised_listener",
-    )
+    @model_validator(mode="before")
+    @classmethod
+    def _check_keys(cls, values: Mapping[str, Any]) -> Mapping[str, Any]:
+        for key in values.keys() - {field.alias for field in cls.model_fields.values()}:
+            split_override_key(key)
+        return values
+
+    @field_validator(*_LISTS_OF_LISTENERS, mode="before")
+    @classmethod
+    def _join_list(cls, value: object) -> object:
+        return ",".join(map(str, value)) if isinstance(value, list | tuple) else value
+
+    @field_validator(*_LISTS_OF_LISTENERS)
+    @classmethod
+    def _check_entries(cls, value: str) -> str:
+        parse_entries(value)
+        return value
+
+    @field_validator("admin_listener")
     @classmethod
     def _check_address(cls, value: str) -> str:
         if value:
@@ -578,12 +607,7 @@ class NodeConfig(BaseModel):
         return self
 
     def _check_security(self) -> None:
-        if self.authentication_mode == "off":
-            if self.authorization_mode != "off":
-                raise ValueError(
-                    f"authorization.mode={self.authorization_mode} needs authentication.mode="
-                    "optional or required"
-                )
+        if not self.authenticates:
             return
         if self.has_jwt_settings:
             self._check_jwt()
@@ -621,17 +645,9 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 "set all of tls.certificate.file, tls.key.file and tls.ca.file, or none of them"
             )
+        check_listeners(self)
         if self.plaintext_allow:
             return
-        listeners = {"listeners": self.listeners}
-        if self.speaks_kafka:
-            listeners["kafka.listener"] = self.kafka_listener
-        for key, address in listeners.items():
-            if not self.has_tls and not is_loopback(split_address(address)[0]):
-                raise ValueError(
-                    f"{key} {address} is not a loopback address: set tls.*, or "
-                    "plaintext.allow=true if everyone in that network may read and write"
-                )
         if self.admin_listener and not is_loopback(split_address(self.admin_listener)[0]):
             raise ValueError(
                 f"admin.listener {self.admin_listener} is not a loopback address, and is always "
@@ -639,9 +655,25 @@ class NodeConfig(BaseModel):
             )
 
     @property
+    def all_listeners(self) -> list[Listener]:
+        """The listeners with their addresses and security settings, beginning with the first."""
+        return listeners_of(self)
+
+    @property
+    def node_address(self) -> str:
+        """The ``host:port`` that other nodes connect to. The port is 0 if it is chosen at start."""
+        return self.all_listeners[0].ports[0].address
+
+    @property
     def has_tls(self) -> bool:
-        """True if connections to the node use TLS."""
-        return bool(self.tls_certificate_file)
+        """True if the first listener, and so every connection between nodes, uses TLS."""
+        return self.all_listeners[0].has_tls
+
+    @property
+    def authenticates(self) -> bool:
+        """True if any listener checks credentials. Nodes must then prove that they are nodes, or a
+        client of the first listener could make calls in the name of any user."""
+        return any(one.authentication_mode != "off" for one in self.all_listeners)
 
     @property
     def has_jwt_settings(self) -> bool:
@@ -663,14 +695,8 @@ class NodeConfig(BaseModel):
         return self.console_enable and "broker" in self.process_roles
 
     def kafka_address(self, bound_port: int) -> tuple[str, int]:
-        """Host and port that Kafka clients connect to, given the port that the listener got."""
-        if self.kafka_advertised_listener:
-            host, port = split_address(self.kafka_advertised_listener)
-            return host, port or bound_port
-        host, _ = split_address(self.kafka_listener)
-        if self.advertised_listeners and host in {*EVERYWHERE, split_address(self.listeners)[0]}:
-            host, _ = split_address(self.advertised_listeners)
-        return host, bound_port
+        """Host and port that clients of the first Kafka port connect to, given its bound port."""
+        return next(one.kafka for one in self.all_listeners if one.kafka).reached_at(bound_port)
 
     @property
     def voters(self) -> Mapping[int, str]:

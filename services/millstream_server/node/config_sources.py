@@ -10,6 +10,11 @@ from msgspec import Struct
 from pydantic import ValidationError
 
 from millstream_server.node.config import NodeConfig
+from millstream_server.node.listener_syntax import (
+    OVERRIDE_PREFIX,
+    override_key_of_variable,
+    split_override_key,
+)
 from millstream_server.node.service_links import is_service_link
 from millstream_server.runtime.text.properties import parse_properties
 from millstream_server.runtime.text.text_files import decode_text
@@ -28,6 +33,14 @@ _CLIENT_VARIABLES = frozenset(
         "PASSWORD",
     }
 )
+_FIRST_ENTRY = "; nodes connect to each other through the first entry of listeners"
+# What replaces Kafka's settings for listeners.
+_KAFKA_ADVICE = {
+    "inter.broker.listener.name": _FIRST_ENTRY,
+    "controller.listener.names": _FIRST_ENTRY,
+    "listener.security.protocol.map": "; set listener.name.NAME.tls.enable and "
+    "listener.name.NAME.authentication.mode instead",
+}
 
 
 class ConfigError(ValueError):
@@ -58,6 +71,20 @@ def load_config(
 ) -> LoadedConfig:
     """Merge the sources and validate the result. The keys of ``flags`` are dotted names. Raises
     ConfigError."""
+    values, origins, unread = merge_sources(file_path, environment, flags)
+    try:
+        return LoadedConfig(NodeConfig.model_validate(values), origins, unread)
+    except ValidationError as error:
+        raise ConfigError(_sentence(error, origins)) from None
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+
+
+def merge_sources(
+    file_path: str | None, environment: Mapping[str, str], flags: Mapping[str, Any]
+) -> tuple[dict[str, Any], dict[str, str], tuple[str, ...]]:
+    """Return the values without validating them, their origins, and the ignored variables. Raises
+    ConfigError."""
     values: dict[str, Any] = {}
     origins: dict[str, str] = {}
     from_environment, unread = _read_environment(environment)
@@ -68,16 +95,20 @@ def load_config(
     )
     for origin, source in sources:
         for key, value in source.items():
-            if key not in known_keys():
-                raise ConfigError(f"{origin}: unknown key {key!r}{_nearest(key)}")
+            _check_key(key, origin)
             values[key] = value
             origins[key] = origin
-    try:
-        return LoadedConfig(NodeConfig.model_validate(values), origins, unread)
-    except ValidationError as error:
-        raise ConfigError(_sentence(error, origins)) from None
-    except ValueError as error:
-        raise ConfigError(str(error)) from None
+    return values, origins, unread
+
+
+def _check_key(key: str, origin: str) -> None:
+    if key.startswith(OVERRIDE_PREFIX):
+        try:
+            split_override_key(key)
+        except ValueError as error:
+            raise ConfigError(f"{origin}: {error}") from None
+    elif key not in known_keys():
+        raise ConfigError(f"{origin}: unknown key {key!r}{_KAFKA_ADVICE.get(key) or _nearest(key)}")
 
 
 def _read_file(path: str) -> dict[str, Any]:
@@ -126,12 +157,12 @@ def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], t
         if bare == name or bare in _CLIENT_VARIABLES:
             continue
         # Both MILLSTREAM_NODE__ID and MILLSTREAM_NODE_ID name node.id.
-        key = keys.get(bare.replace("__", "_"))
+        key = keys.get(bare.replace("__", "_")) or override_key_of_variable(bare)
         if key is not None:
             values[key] = value
         elif is_service_link(name, value):
             continue
-        elif "__" in bare or _nearest(_spelt_with_dots(bare)):
+        elif "__" in bare or bare.startswith("LISTENER_NAME_") or _nearest(_spelt_with_dots(bare)):
             values[_spelt_with_dots(bare)] = value
         else:
             unread.append(name)

@@ -10,7 +10,6 @@ import asyncio
 import os
 import random
 from collections.abc import Awaitable
-from functools import partial
 from importlib import metadata
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -19,11 +18,12 @@ from prometheus_client import CollectorRegistry, Gauge, Info
 
 from millstream.transport.time_budget import TimeBudget
 from millstream_metadata.image import Image
-from millstream_metadata.metadata_version import highest_allowed
+from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
+from millstream_server.cluster.listener_warnings import ListenerWarnings
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
@@ -31,28 +31,22 @@ from millstream_server.node import secret_files, settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_with
+from millstream_server.node.ports import BindError, Certificates, Ports
 from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
 from millstream_server.runtime.monitoring.process_metrics import register_process_metrics
 from millstream_server.runtime.network.addresses import (
-    EVERYWHERE,
-    join_address,
-    own_address,
     split_address,
 )
 from millstream_server.runtime.network.channels import dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
-from millstream_server.runtime.network.tls_renewal import RenewedTls
-from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Clock, Files
 from millstream_server.runtime.system.platform import raise_descriptor_limit
-from millstream_server.runtime.web.console import Console
-from millstream_server.runtime.web.front import WebFront
 from millstream_server.security.authentication.node_logins import NodeLogins
 from millstream_server.security.quotas.calls import CallQuotas
 from millstream_server.security.serving.guard import Guard
@@ -64,7 +58,6 @@ if TYPE_CHECKING:
     from millstream_server.cluster.group_front import GroupFront
     from millstream_server.coordinator.app import CoordinatorApp
     from millstream_server.kafka.port.exchange import DirectRoute
-    from millstream_server.kafka.port.server import KafkaServer
     from millstream_server.metadata.app import MetadataApp
     from millstream_server.security.authentication.jwt.logins import JwtLogins
 
@@ -111,10 +104,11 @@ class Node:
         self._budget = TimeBudget()
         self._metrics.register(OverloadMetrics(self._budget))
         self._descriptors = DescriptorWatch()
-        self._tls: RenewedTls | None = None
+        self._certificates: Certificates | None = None
         self._jwts: JwtLogins | None = None
         self._server: GrpcServer | None = None
-        self._kafka: KafkaServer | None = None
+        self._ports: Ports | None = None
+        self._listener_warnings: ListenerWarnings | None = None
         self._metadata: MetadataApp | None = None
         self._broker: BrokerApp | None = None
         self._coordinator: CoordinatorApp | None = None
@@ -138,7 +132,7 @@ class Node:
         self._descriptor_limit = raise_descriptor_limit()
         self._folder.lock()
         cluster_id = self._own_cluster_id()
-        self._tls = self._load_tls(cluster_id)
+        self._certificates = self._load_certificates(cluster_id)
         self._secret = secret_files.node_secret(self._config)
         self._security_config = settings.security_config(
             self._config,
@@ -148,13 +142,13 @@ class Node:
         for problem in security_warnings(self._config):
             _log.warning("check the security settings", problem=problem)
         self._jwts = self._load_jwts()
-        self._server = self._bind(cluster_id)
-        self._kafka = self._bind_kafka(self._server)
-        identity = self._identity(cluster_id, self._server.port)
+        self._ports = Ports(self._config, self._certificates, self._metrics, self._budget)
+        self._server = self._bind(cluster_id, self._ports)
+        identity = self._identity(cluster_id, self._ports)
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))
         try:
             await self._wire(identity, self._server)
-            await self._serve(self._server)
+            await self._serve(self._server, self._ports)
         except (StorageError, RaftDirectoryError, ServiceError, OSError) as error:
             raise NodeStartError(str(error)) from error
 
@@ -180,11 +174,19 @@ class Node:
         _log.info("ready", node_id=self._config.node_id, port=self._server.port)
 
     async def wait_for_metadata_version(self) -> None:
-        """Wait until the cluster has the highest metadata version that this node allows."""
+        """Wait until the cluster has the highest metadata version that this node allows, and
+        has stored the node's named listeners if that version can."""
         assert self._view is not None
         wanted = highest_allowed(self._config.metadata_version_max)
-        while (image := self._view.image).metadata_version < wanted:
+        while (image := self._view.image).metadata_version < wanted or self._is_unlisted(image):
             await self._try(self._view.wait_for_version(image.version + 1))
+
+    def _is_unlisted(self, image: Image) -> bool:
+        """True if the controller is about to store the named listeners of this node."""
+        assert self._ports is not None
+        node = image.node(self._config.node_id)
+        is_storable = bool(self._ports.named) and image.metadata_version >= LISTENERS_VERSION
+        return is_storable and node is not None and not node.listeners
 
     async def _take_part(self, view: ClusterView) -> None:
         if self._broker is None and self._coordinator is None:
@@ -211,8 +213,8 @@ class Node:
         except TimeoutError:
             _log.error("graceful stop timed out", limit_ms=self._config.shutdown_timeout_ms)
         self._loop_lag.stop()
-        if self._tls is not None:
-            self._tls.stop()
+        if self._certificates is not None:
+            self._certificates.stop()
         if self._jwts is not None:
             self._jwts.keys.stop()
         self._descriptors.stop()
@@ -249,20 +251,14 @@ class Node:
         self._folder.write_identity(FolderIdentity(config.cluster_id, config.node_id))
         return config.cluster_id
 
-    def _load_tls(self, cluster_id: str) -> RenewedTls | None:
-        files = settings.tls_files(self._config)
-        if files is None:
-            return None
-        host, _ = split_address(self._config.advertised_listeners or self._config.listeners)
+    def _load_certificates(self, cluster_id: str) -> Certificates:
         try:
-            return RenewedTls(
-                files, cluster_id, self._config.node_id, host=host, registry=self._metrics
-            )
+            return Certificates(self._config, cluster_id, self._metrics)
         except TlsError as error:
             raise NodeStartError(str(error)) from None
 
     def _load_jwts(self) -> JwtLogins | None:
-        if self._config.authentication_mode == "off" or not self._config.has_jwt_settings:
+        if not (self._config.authenticates and self._config.has_jwt_settings):
             return None
         try:
             from millstream_server.security.authentication.jwt.logins import JwtLogins
@@ -275,84 +271,32 @@ class Node:
         except ValueError as error:
             raise NodeStartError(str(error)) from None
 
-    def _bind(self, cluster_id: str) -> GrpcServer:
-        tls = self._tls
+    def _bind(self, cluster_id: str, ports: Ports) -> GrpcServer:
         # Without authentication, a node sends its proof but needs none, so that the secret can be
         # added with a rolling restart.
-        secret = None if self._config.authentication_mode == "off" else self._secret
+        secret = self._secret if self._config.authenticates else None
+        proofs = None if secret is None else NodeLogins(secret, self._clock)
+        mapping = self._security_config.principal_mapping
         try:
-            return GrpcServer(
-                self._config.listeners,
-                self._metrics,
-                reflection=self._config.reflection_enable,
-                callers=Callers(
-                    cluster_id if tls is not None else None,
-                    None if secret is None else NodeLogins(secret, self._clock),
-                    self._security_config.principal_mapping,
-                ),
-                topic_names=self._topic_name,
-                tls=tls.server_context if tls is not None else None,
-                web=partial(WebFront, self._config.cors_allowed_origins, console=self._console()),
-                budget=self._budget,
-                requires_login=self._config.authentication_mode == "required",
-            )
-        except RuntimeError:
-            raise NodeStartError(
-                f"cannot listen on {self._config.listeners}: another program is using it; "
-                "choose another port"
-            ) from None
-
-    def _console(self) -> Console | None:
-        config = self._config
-        return Console(settings.console_origins(config)) if config.serves_console else None
-
-    def _bind_kafka(self, server: GrpcServer) -> KafkaServer | None:
-        config = self._config
-        if not config.speaks_kafka:
-            return None
-        from millstream_server.kafka.port.limits import Limits
-        from millstream_server.kafka.port.server import KafkaServer
-
-        try:
-            kafka = KafkaServer(
-                config.kafka_listener,
-                Limits(
-                    config.kafka_request_max_bytes,
-                    config.kafka_max_connections,
-                    config.kafka_connections_max_idle_ms,
-                ),
-                self._budget,
-                tls=self._tls.server_context if self._tls is not None else None,
-                on_refused=server.refused.note_connection,
-            )
-        except RuntimeError:
-            raise NodeStartError(
-                f"cannot listen on {config.kafka_listener}: another program is using it; "
-                "choose another kafka.listener"
-            ) from None
-        self._metrics.register(kafka)
-        return kafka
+            return ports.bind(cluster_id, proofs, mapping, self._topic_name)
+        except BindError as error:
+            raise NodeStartError(str(error)) from None
 
     def _topic_name(self, topic_id: bytes) -> str:
         topic = self._view.image.topics.get(topic_id) if self._view is not None else None
         return topic.name if topic is not None else topic_id.hex()
 
-    def _identity(self, cluster_id: str, port: int) -> NodeIdentity:
+    def _identity(self, cluster_id: str, ports: Ports) -> NodeIdentity:
         config = self._config
-        host, advertised = split_address(config.advertised_listeners or config.listeners)
-        _warn_if_unreachable("advertised.listeners", host, advertised or port)
-        kafka_host, kafka_port = "", 0
-        if self._kafka is not None:
-            kafka_host, kafka_port = config.kafka_address(self._kafka.port)
-            _warn_if_unreachable("kafka.advertised.listener", kafka_host, kafka_port)
         identity = NodeIdentity(
             cluster_id=cluster_id,
             node_id=config.node_id,
             incarnation_id=self._random.randbytes(16),
-            host=host,
-            port=advertised or port,
-            kafka_host=kafka_host,
-            kafka_port=kafka_port,
+            host=ports.first.host,
+            port=ports.first.port,
+            kafka_host=ports.first.kafka_host,
+            kafka_port=ports.first.kafka_port,
+            listeners=tuple(ports.named),
             rack=config.rack,
             roles=frozenset(config.process_roles),
             version=metadata.version("millstream"),
@@ -372,9 +316,11 @@ class Node:
             "random": self._random,
             "metrics": self._metrics,
         }
-        listener = own_address(split_address(config.listeners)[0], server.port)
+        assert self._ports is not None
+        assert self._certificates is not None
+        listener = self._ports.own_address
         voters = tuple((config.voters or {config.node_id: listener}).items())
-        dial_others = dial_with(config.node_id, self._tls, self._secret)
+        dial_others = dial_with(config.node_id, self._certificates.of_node, self._secret)
         dial = dialling_itself_at(listener, config.node_id, dial_others)
         if "metadata" in identity.roles:
             from millstream_server.metadata.app import MetadataApp, quorum_on_disk
@@ -421,9 +367,9 @@ class Node:
             self._security_config, self._view, self._clock, self._metrics, self._jwts
         )
         server.table.throttle = CallQuotas(self._guard.accounts)
-        if config.authentication_mode != "off":
-            server.server.enforce_certificate_expiry(server.table.callers.is_client_certificate)
-        server.server.on_closed = self._guard.accounts.disconnected
+        server.on_closed = self._guard.accounts.disconnected
+        if identity.listeners and registration is not None:
+            self._listener_warnings = ListenerWarnings(self._view, identity.listeners)
         self._security = SecurityServicer(self._view, self._guard, self._clock)
         self._public_metadata = MetadataServicer(self._view, cluster_config, voters)
         if self._broker is not None:
@@ -464,12 +410,13 @@ class Node:
             security=self._security,
         )
 
-    async def _serve(self, server: GrpcServer) -> None:
+    async def _serve(self, server: GrpcServer, ports: Ports) -> None:
+        assert self._certificates is not None
         assert self._view is not None
         assert self._public_metadata is not None
         # Load the Kafka routes first, because the import would stall roles that are already
         # running.
-        kafka_routes = self._kafka_routes(self._view) if self._kafka is not None else []
+        kafka_routes = self._kafka_routes(self._view) if ports.kafka else []
         roles = (self._public_metadata, self._security, self._metadata, self._broker, self._groups)
         for role in roles:
             if role is not None:
@@ -485,8 +432,7 @@ class Node:
                     "choose another admin.listener"
                 ) from None
         self._loop_lag.start()
-        if self._tls is not None:
-            self._tls.start()
+        self._certificates.start()
         if self._jwts is not None:
             self._jwts.keys.start()
         self._descriptors.start()
@@ -498,8 +444,7 @@ class Node:
             await self._broker.start()
         if self._coordinator is not None:
             await self._coordinator.start()
-        if self._kafka is not None:
-            self._kafka.start(kafka_routes, self._guard)
+        ports.start_kafka(kafka_routes, self._guard)
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)
@@ -517,6 +462,8 @@ class Node:
     # Stopping
 
     async def _stop_roles(self) -> None:
+        if self._listener_warnings is not None:
+            self._listener_warnings.stop()
         if self._server is not None and self._services:
             await self._server.set_serving(READY, serving=False)
             if self._broker is not None:
@@ -530,25 +477,16 @@ class Node:
             await self._groups.stop()
         if self._broker is not None:
             await self._broker.stop()
-        if self._kafka is not None:
-            await self._kafka.stop(_GRACE_S)
+        if self._ports is not None:
+            await asyncio.gather(*(kafka.stop(_GRACE_S) for kafka in self._ports.kafka))
         if self._public_metadata is not None:
             self._public_metadata.stop()
         if self._view is not None:
             await self._view.stop()
         if self._metadata is not None:
             await self._metadata.stop()
-        if self._server is not None:
-            await self._server.stop(_GRACE_S)
-
-
-def _warn_if_unreachable(key: str, host: str, port: int) -> None:
-    if host in EVERYWHERE:
-        _log.warning(
-            f"clients on other machines cannot connect to this node: set {key} "
-            "to an address that they can reach",
-            advertised=join_address(host, port),
-        )
+        if self._ports is not None and self._ports.grpc is not None:
+            await self._ports.grpc.stop(_GRACE_S)
 
 
 __all__ = ["DataFolderError", "Node", "NodeStartError"]

@@ -19,7 +19,7 @@ def node_secret(config: NodeConfig) -> NodeSecret | None:
         return None
     if config.cluster_secret_file:
         return NodeSecret(_read("cluster.secret.file", config.cluster_secret_file))
-    return None if config.authentication_mode == "off" else NodeSecret(secrets.token_hex())
+    return NodeSecret(secrets.token_hex()) if config.authenticates else None
 
 
 def admin_token_hash(config: NodeConfig) -> bytes:
@@ -32,10 +32,11 @@ def decoy_key(config: NodeConfig) -> bytes:
     """Return the key for the decoy credentials of unknown users. A real user's salt is the same on
     every node and after a restart, so the key comes from the most widely shared and most durable
     secret that the node has. Raises DataFolderError."""
+    key_files = [one.tls_key_file for one in config.all_listeners if one.has_tls and one.ports]
     if config.cluster_secret_file:
         secret = _read("cluster.secret.file", config.cluster_secret_file)
-    elif config.has_tls:
-        secret = _text("tls.key.file", config.tls_key_file)
+    elif key_files:
+        secret = _text("tls.key.file", key_files[0])
     else:
         secret = secrets.token_hex()
     return hmac.digest(secret.encode(), b"millstream decoy credentials", "sha256")

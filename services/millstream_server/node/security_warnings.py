@@ -4,52 +4,83 @@ not errors, because a cluster passes through such states while security is turne
 from collections.abc import Iterator
 
 from millstream_server.node.config import NodeConfig
-from millstream_server.runtime.network.addresses import is_loopback, split_address
+from millstream_server.node.listener_syntax import override_key
+from millstream_server.node.listeners import Listener
+from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES
 
 
 def security_warnings(config: NodeConfig) -> Iterator[str]:
     """Yield one sentence for each problem."""
-    yield from _open_access(config)
-    for key, reason in _unused_settings(config):
+    listeners = [one for one in config.all_listeners if one.ports]
+    for listener in listeners:
+        who = (
+            f"anyone who can connect to {listener.label}"
+            if listeners[1:]
+            else "anyone who can connect"
+        )
+        yield from _open_access(config, listener, who)
+    for key, reason in (*_unused_settings(config), *_unused_tls_settings(config, listeners)):
         yield f"{key} has no effect, because {reason}"
 
 
-def _open_access(config: NodeConfig) -> Iterator[str]:
-    if config.has_tls and config.tls_client_auth == "required":
+def _open_access(config: NodeConfig, listener: Listener, who: str) -> Iterator[str]:
+    mode, grpc = listener.authentication_mode, listener.grpc
+    remedy = f"set {listener.key('authentication.mode')}=required"
+    if listener.has_tls and listener.tls_client_auth == "required":
         return
-    if config.has_tls and config.authentication_mode == "off":
+    if listener.has_tls and mode == "off":
         yield (
-            "anyone who can connect has full access, because tls.client.auth is optional and "
-            "authentication.mode is off: set authentication.mode=required"
+            f"{who} has full access, because tls.client.auth is optional and authentication.mode "
+            f"is off: {remedy}"
         )
-    elif config.authentication_mode == "optional" and config.authorization_mode != "enforce":
+    elif mode == "optional" and config.authorization_mode != "enforce":
         yield (
-            "anyone who can connect has full access, because authentication.mode is optional and "
-            "ACLs are not enforced: set authentication.mode=required or authorization.mode=enforce"
+            f"{who} has full access, because authentication.mode is optional and ACLs are not "
+            f"enforced: {remedy} or authorization.mode=enforce"
         )
-    elif config.authentication_mode == "off" and _console_is_exposed(config):
+    elif mode == "off" and config.authenticates:
         yield (
-            f"anyone who can open the console at {config.listeners} has full access, because "
-            "authentication.mode is off: set authentication.mode=required"
+            f"{who} has full access, and can create credentials for the other listeners, because "
+            f"authentication.mode is off there: {remedy}"
+        )
+    elif mode == "off" and config.serves_console and grpc and not is_loopback(grpc.bound.host):
+        yield (
+            f"anyone who can open the console at {grpc.bound} has full access, because "
+            f"authentication.mode is off: {remedy}"
         )
 
 
-def _console_is_exposed(config: NodeConfig) -> bool:
-    return config.serves_console and not is_loopback(split_address(config.listeners)[0])
+def _unused_tls_settings(
+    config: NodeConfig, listeners: list[Listener]
+) -> Iterator[tuple[str, str]]:
+    if not any(one.has_tls for one in listeners):
+        why = (
+            "no listener uses TLS"
+            if config.tls_certificate_file
+            else "tls.certificate.file is not set"
+        )
+        if config.tls_certificate_file:
+            yield "tls.certificate.file", why
+        if config.tls_client_auth == "optional":
+            yield "tls.client.auth", why
+        if config.tls_principal_mapping_rules != DEFAULT_RULES:
+            yield "tls.principal.mapping.rules", why
+    elif config.plaintext_credentials_allow and all(one.has_tls for one in listeners):
+        yield "plaintext.credentials.allow", "the node uses TLS"
+    for listener in listeners:
+        own, name = listener.overrides, listener.name
+        if listener.has_tls and own.plaintext_credentials_allow:
+            yield override_key(name, "plaintext.credentials.allow"), "the listener uses TLS"
+        has_own_tls = own.tls_certificate_file or own.tls_ca_file or own.tls_client_auth
+        if has_own_tls and not listener.has_tls:
+            yield override_key(name, "tls.*"), f"{override_key(name, 'tls.enable')} is false"
 
 
 def _unused_settings(config: NodeConfig) -> Iterator[tuple[str, str]]:
     if config.console_origins and not config.console_enable:
         yield "console.origins", "console.enable is false"
-    if not config.has_tls:
-        if config.tls_client_auth == "optional":
-            yield "tls.client.auth", "tls.certificate.file is not set"
-        if config.tls_principal_mapping_rules != DEFAULT_RULES:
-            yield "tls.principal.mapping.rules", "tls.certificate.file is not set"
-    elif config.plaintext_credentials_allow:
-        yield "plaintext.credentials.allow", "the node uses TLS"
-    if config.authentication_mode == "off":
+    if not config.authenticates:
         if config.admin_token_file:
             yield "admin.token.file", "authentication.mode is off"
         if config.has_jwt_settings:

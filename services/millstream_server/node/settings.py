@@ -7,7 +7,7 @@ from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
-from millstream_server.runtime.network.addresses import split_address
+from millstream_server.node.listeners import Listener
 from millstream_server.runtime.network.tls import TlsFiles
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.web.console_origins import ConsoleOrigins
@@ -54,14 +54,19 @@ def topic_configs(config: NodeConfig) -> dict[str, str]:
 
 
 def tls_files(config: NodeConfig) -> TlsFiles | None:
-    """Paths of the TLS files; None without TLS."""
-    if not config.has_tls:
+    """Paths of the files with which the node connects to other nodes; None without TLS."""
+    return listener_tls_files(config.all_listeners[0])
+
+
+def listener_tls_files(listener: Listener) -> TlsFiles | None:
+    """Paths of a listener's TLS files; None without TLS."""
+    if not listener.has_tls:
         return None
     return TlsFiles(
-        config.tls_certificate_file,
-        config.tls_key_file,
-        config.tls_ca_file,
-        client_certificate_optional=config.tls_client_auth == "optional",
+        listener.tls_certificate_file,
+        listener.tls_key_file,
+        listener.tls_ca_file,
+        client_certificate_optional=listener.tls_client_auth == "optional",
     )
 
 
@@ -70,16 +75,13 @@ def security_config(
 ) -> SecurityConfig:
     """Settings of authentication and authorization."""
     return SecurityConfig(
-        authentication_mode=config.authentication_mode,
         authorization_mode=config.authorization_mode,
         super_users=frozenset(config.super_users),
         admin_token_hash=admin_token_hash,
         decoy_key=decoy_key,
         principal_mapping=PrincipalMapping(
-            config.tls_principal_mapping_rules, checks_names=config.authentication_mode != "off"
+            config.tls_principal_mapping_rules, checks_names=config.authenticates
         ),
-        has_tls=config.has_tls,
-        plaintext_credentials_allowed=config.plaintext_credentials_allow,
     )
 
 
@@ -135,7 +137,6 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         metadata_version_max=config.metadata_version_max,
         topic_configs=topic_configs(config),
         node_settings=_node_settings(config),
-        has_tls=config.has_tls,
         data_dir=config.data_dir,
     )
 
@@ -186,8 +187,8 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
     )
 
 
-def console_origins(config: NodeConfig) -> ConsoleOrigins:
-    """The addresses at which browsers may use the node's console."""
-    host, _ = split_address(config.advertised_listeners or config.listeners)
-    scheme = "https" if config.has_tls else "http"
-    return ConsoleOrigins(scheme, host.lower(), config.console_origins)
+def console_origins(config: NodeConfig, listener: Listener) -> ConsoleOrigins:
+    """The addresses at which browsers may use the console on a listener's gRPC port."""
+    assert listener.grpc is not None
+    scheme = "https" if listener.has_tls else "http"
+    return ConsoleOrigins(scheme, listener.grpc.advertised.host.lower(), config.console_origins)

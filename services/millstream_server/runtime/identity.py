@@ -2,6 +2,8 @@
 
 from msgspec import Struct
 
+from millstream_metadata.image import NamedListener
+
 ROLES = frozenset({"broker", "metadata", "coordinator"})
 
 
@@ -14,7 +16,7 @@ class NodeIdentity(Struct, frozen=True):
     node_id: int
     # 16 random bytes, new at each start: distinguishes a restart from a retried registration.
     incarnation_id: bytes
-    # The address that clients and other nodes connect to.
+    # The address that other nodes and the clients of the first listener connect to.
     host: str
     port: int
     # Rack or zone; empty if unknown.
@@ -26,6 +28,8 @@ class NodeIdentity(Struct, frozen=True):
     # The address that Kafka clients connect to. The port is 0 if the node has no Kafka listener.
     kafka_host: str = ""
     kafka_port: int = 0
+    # All listeners except the first.
+    listeners: tuple[NamedListener, ...] = ()
 
     @property
     def address(self) -> str:

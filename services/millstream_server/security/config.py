@@ -7,7 +7,6 @@ from msgspec import Struct, field
 
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 
-AuthenticationMode = Literal["off", "optional", "required"]
 AuthorizationMode = Literal["off", "audit", "enforce"]
 
 
@@ -24,9 +23,9 @@ class JwtConfig(Struct, frozen=True):
 
 
 class SecurityConfig(Struct, frozen=True):
-    """``NodeConfig`` describes the settings."""
+    """The settings that all listeners share. ``NodeConfig`` describes them, and each caller's
+    ``ListenerPolicy`` has the others."""
 
-    authentication_mode: AuthenticationMode = "off"
     authorization_mode: AuthorizationMode = "off"
     # Principals in the form ``User:NAME``.
     super_users: frozenset[str] = frozenset()
@@ -35,10 +34,7 @@ class SecurityConfig(Struct, frozen=True):
     # The key from which the decoy credentials of unknown users are derived.
     decoy_key: bytes = field(default_factory=secrets.token_bytes)
     principal_mapping: PrincipalMapping = field(default_factory=PrincipalMapping)
-    # True if the node's ports use TLS.
-    has_tls: bool = False
-    plaintext_credentials_allowed: bool = False
 
     def __repr__(self) -> str:
         """Omit the fields that are derived from secrets."""
-        return f"SecurityConfig({self.authentication_mode!r}, {self.authorization_mode!r}, ...)"
+        return f"SecurityConfig({self.authorization_mode!r}, ...)"

@@ -17,7 +17,8 @@ from millstream._errors.status import from_code
 from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.node.config import NodeConfig
-from millstream_server.runtime.network.addresses import join_address, split_address
+from millstream_server.node.listener_syntax import format_entries, parse_entries
+from millstream_server.node.listeners import Listener, with_ports
 from millstream_server.runtime.network.ports import PortsTakenError, ReservedPorts
 from millstream_server.runtime.system.platform import memory_folder
 from millstream_server.testing.moving_clock import MovingClock
@@ -68,7 +69,9 @@ class Cluster:
 
     Everything is in memory, unless a ``folder`` is given, which keeps its data for the next
     cluster. ``config`` has node settings, such as ``{"num.partitions": 3}``. As with the clients, a
-    setting can also be a keyword, with underscores for dots: ``console_enable=True``.
+    setting can also be a keyword, with underscores for dots: ``console_enable=True``. The
+    cluster chooses the address of the first listener itself, and keeps further entries of
+    ``listeners``, which should have port 0.
     """
 
     def __init__(
@@ -118,8 +121,12 @@ class Cluster:
                 self._start(node_id, "broker", {"controller.quorum.voters": voters})
         for node in self._nodes.values():
             node.wait_ready()
+        if self._configs[1].all_listeners[1:]:
+            for node in self._nodes.values():
+                node.wait_for_listeners()
 
     def _start(self, node_id: int, roles: str, more: Mapping[str, Any] | None = None) -> NodeThread:
+        first, *others = parse_entries(self._config.get("listeners") or "127.0.0.1:0")
         config = NodeConfig.model_validate(
             {
                 **self._config,
@@ -128,38 +135,55 @@ class Cluster:
                 "process.roles": roles,
                 "cluster.id": "test",
                 "data.dir": str(self._folder / str(node_id)),
-                "listeners": "127.0.0.1:0",
+                "listeners": format_entries([first._replace(host="127.0.0.1", port=0), *others]),
                 "admin.listener": "",
             }
         )
-        addresses = {"listeners": self._reserve(config.listeners)}
+        addresses = {"listeners": with_ports(config.listeners, self._reserve)}
         if config.speaks_kafka:
-            addresses["kafka_listener"] = self._reserve(config.kafka_listener)
+            addresses["kafka_listener"] = with_ports(config.kafka_listener, self._reserve)
         config = self._configs[node_id] = config.model_copy(update=addresses)
         node = self._nodes[node_id] = NodeThread(config, self._clock)
         return node
 
-    def _reserve(self, address: str) -> str:
+    def _reserve(self, host: str, port: int) -> int:
         """Reserve a port until the cluster is closed, so that its node can restart on it. Returns
-        the address, with a free port in place of 0."""
-        host, port = split_address(address)
+        the port, or a free one in place of 0."""
         ports = self._reservations.enter_context(ReservedPorts(host))
         # The node reports a port that is in use, and names the setting to change.
         with suppress(PortsTakenError):
             port = ports.take(port)
-        return join_address(host, port)
+        return port
 
     @property
     def bootstrap_servers(self) -> str:
         """The addresses of the brokers, for Millstream's SDKs."""
-        configs = self._configs.values()
-        return ",".join(one.listeners for one in configs if "broker" in one.process_roles)
+        return self.bootstrap_servers_of("")
 
     @property
     def kafka_bootstrap(self) -> str:
         """The addresses of the brokers, for Kafka clients."""
-        brokers = (one for one in self._configs.values() if "broker" in one.process_roles)
-        return ",".join(one.kafka_listener for one in brokers if one.kafka_listener)
+        return self.kafka_bootstrap_of("")
+
+    def bootstrap_servers_of(self, listener: str) -> str:
+        """The gRPC addresses of the brokers on a named listener. Raises LookupError."""
+        return ",".join(one.grpc.bound.address for one in self._of_brokers(listener) if one.grpc)
+
+    def kafka_bootstrap_of(self, listener: str) -> str:
+        """The Kafka addresses of the brokers on a named listener. Raises LookupError."""
+        return ",".join(one.kafka.bound.address for one in self._of_brokers(listener) if one.kafka)
+
+    def _of_brokers(self, name: str) -> list[Listener]:
+        found = [
+            listener
+            for config in self._configs.values()
+            if "broker" in config.process_roles
+            for listener in config.all_listeners
+            if name.upper() in (listener.name, listener.policy.name)
+        ]
+        if not found:
+            raise LookupError(f"the brokers have no listener {name}")
+        return found
 
     # ---- faults
 

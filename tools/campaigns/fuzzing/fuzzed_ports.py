@@ -89,7 +89,7 @@ def check_grpc_port(data: bytes) -> None:
         table.add(HEALTH_SERVICE, health)
         table.add(_SECURITY_SERVICE, None)
         server.add_generic_rpc_handlers((UnservedExports(_ignore),))
-        server.require_login(partial(screen, table))
+        server.require_login(partial(screen, table, callers))
         connection = server._new_connection()
         wire = Wire(connection)
         connection.connection_made(wire)

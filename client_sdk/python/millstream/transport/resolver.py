@@ -55,6 +55,8 @@ def _look_up(host: str, port: int, flags: int = 0) -> Addresses:
 
 async def resolve(host: str, port: int) -> Addresses:
     """The addresses of a host. Raises OSError."""
+    if host.endswith(".invalid"):  # RFC 6761, section 6.4: fail without asking a name server
+        raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
     with contextlib.suppress(OSError):
         return _look_up(host, port, socket.AI_NUMERICHOST)
     loop = asyncio.get_running_loop()

@@ -28,7 +28,9 @@ class FetchStream:
         stream: Stream,
         access: Access = UNRESTRICTED,
         account: Account = UNLIMITED,
+        listener: str = "",
     ) -> None:
+        self._listener = listener
         self._access = access
         self._replicas = replicas
         self._context = replicas.context
@@ -120,7 +122,8 @@ class FetchStream:
             return None
         image = self._context.cluster.image
         partition = image.partition(replica.state.topic_id, replica.state.number)
-        return nearest_replica(image, partition, self._context.node_id, rack)
+        node = image.node(nearest_replica(image, partition, self._context.node_id, rack))
+        return node.node_id if node and node.listener(self._listener).host else None
 
     def _remove(self, key: tuple[bytes, int]) -> None:
         cursor = self._cursors.pop(key, None)

@@ -43,6 +43,7 @@ def show(
     a running node. `-X` overrides the environment, which overrides the file.
     """
     from millstream_server.node.config_sources import known_keys
+    from millstream_server.node.listener_syntax import OVERRIDABLE, override_key
 
     flags = parse_assignments(settings or (), "-X")
     loaded = load_node_config(config, os.environ, flags)
@@ -59,6 +60,13 @@ def show(
         for key, description in known_keys().items()
         if effective or key in loaded.origins
     ]
+    for listener in loaded.config.all_listeners:
+        for setting, description in OVERRIDABLE.items():
+            key = override_key(listener.name, setting)
+            if key in loaded.origins or (effective and not listener.is_first):
+                row = {"key": key, "value": listener.value(setting)}
+                origin = loaded.origins.get(key, "inherited")
+                rows.append({**row, "origin": origin, "description": description})
     invocation.output.show(
         rows,
         Table(_COLUMNS, rows, empty="No setting is changed; --effective shows the defaults."),

@@ -75,7 +75,10 @@ def serve(
     listen: Annotated[
         str,
         typer.Option(
-            "--listen", metavar="HOST:PORT", help="The address of the gRPC port. Sets `listeners`."
+            "--listen",
+            metavar="HOST:PORT",
+            help="The address of the gRPC port, followed by those of any named listeners. Sets "
+            "`listeners`.",
         ),
     ] = "",
     advertise: Annotated[

@@ -164,5 +164,7 @@ def _listening_host(hosts: Sequence[str]) -> str:
 def _bootstrap_servers(folder: Path) -> str:
     """Return the addresses of all nodes in the folder, including those of earlier runs."""
     nodes = (read_properties_file(str(one)) for one in sorted(folder.glob("node-*.properties")))
-    addresses = dict.fromkeys(filter(None, (one.get("advertised.listeners") for one in nodes)))
+    # An operator may have added named listeners to a file, after the entry of the first listener.
+    firsts = (one.get("advertised.listeners", "").partition(",")[0] for one in nodes)
+    addresses = dict.fromkeys(first.strip().rpartition("://")[2] for first in firsts if first)
     return ",".join(addresses) or DEFAULT_BOOTSTRAP

@@ -1,12 +1,13 @@
 """``millstream up``: runs a cluster on this machine."""
 
 import os
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.invocation.failures import CommandError, Finished
+from millstream_server.cli.invocation.failures import CommandError, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config, require_server
@@ -164,14 +165,15 @@ def _up_embedded(
     from millstream_server.cli.local.announcement import Announcement
     from millstream_server.cli.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
-    from millstream_server.runtime.network.addresses import join_address, own_address, split_address
+    from millstream_server.runtime.network.addresses import own_address, split_address
 
     if (folder / CONNECTION_FILE).exists():
         raise CommandError(
             f"{folder} contains a cluster of several processes: start it with --brokers, or choose "
             "another folder with --data"
         )
-    if "listeners" not in given:
+    listeners = given.get("listeners") or _named_listeners(config_path)
+    if not listeners:
         _check_port(port)
     flags: dict[str, Any] = {
         "auto.create.topics.enable": "true",
@@ -179,10 +181,10 @@ def _up_embedded(
         **given,
         **(secured.node_settings(_EMBEDDED_STEM) if secured else {}),
         "data.dir": str(folder),
-        "listeners": given.get("listeners", f"127.0.0.1:{port}"),
+        "listeners": listeners or f"127.0.0.1:{port}",
     }
     loaded = load_node_config(config_path, os.environ, flags)
-    flags["listeners"] = _with_fixed_port(loaded.config.listeners)
+    flags["listeners"] = _with_fixed_ports(loaded.config.listeners)
     if _CONSOLE_KEY not in loaded.origins:
         flags[_CONSOLE_KEY] = "true"
     if _ADMIN_KEY not in loaded.origins:
@@ -192,14 +194,18 @@ def _up_embedded(
         flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
         loaded = load_node_config(config_path, os.environ, flags)
     node = loaded.config
-    kafka_address = ""
-    if node.speaks_kafka:
-        kafka_address = join_address(*node.kafka_address(split_address(node.kafka_listener)[1]))
-    address = node.advertised_listeners or node.listeners
+    kafka_ports = [one.kafka for one in node.all_listeners if one.kafka]
+    kafka_address = kafka_ports[0].address if kafka_ports else ""
+    address = node.node_address
+    others = [(one.name, port) for one in node.all_listeners[1:] for port in one.ports]
+    for name, other in others:
+        protocol = "Kafka" if other in kafka_ports else "gRPC"
+        invocation.output.note(f"{protocol} clients of the listener {name} use {other.address}")
     if secured:
         address = own_address(*split_address(address))
         kafka_address = kafka_address and own_address(*split_address(kafka_address))
-        flags["cluster.id"] = _secure_embedded(secured, node, [address, kafka_address])
+        addresses = [address, kafka_address, *(other.address for _, other in others)]
+        flags["cluster.id"] = _secure_embedded(secured, node, addresses)
         loaded = load_node_config(config_path, os.environ, flags)
     announcement = Announcement(
         invocation.output,
@@ -248,44 +254,57 @@ def _secure_embedded(secured: SecuredFolder, node: "NodeConfig", addresses: list
         folder.unlock()
 
 
-def _with_fixed_port(listener: str) -> str:
-    """Replace port 0 with a free port, because the address is printed."""
-    from millstream_server.runtime.network.addresses import join_address, split_address
+def _named_listeners(config_path: str) -> Any:
+    """Return ``listeners`` from the file or the environment if it has names, which other settings
+    refer to. Otherwise --port replaces it."""
+    from millstream_server.node.config_sources import ConfigError, merge_sources
+
+    try:
+        listeners = merge_sources(config_path or None, os.environ, {})[0].get("listeners", "")
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
+    return listeners if "://" in str(listeners) else ""
+
+
+def _with_fixed_ports(listeners: str) -> str:
+    """Replace each port 0 with a free port, because the addresses are printed."""
+    from millstream_server.node.listeners import with_ports
     from millstream_server.runtime.network.ports import ReservedPorts
 
-    host, port = split_address(listener)
-    if port:
-        return listener
-    try:
-        with ReservedPorts(host) as ports:
-            return join_address(host, ports.take())
-    except OSError as error:
-        raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
+    def fixed(host: str, port: int) -> int:
+        try:
+            return port or reservations.enter_context(ReservedPorts(host)).take()
+        except OSError as error:
+            raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
+
+    with ExitStack() as reservations:
+        return with_ports(listeners, fixed)
 
 
 def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | None) -> str:
-    """Return the address of the embedded node's Kafka listener.
+    """Return the value of ``kafka.listener`` for the embedded node.
 
-    The port comes from --kafka-port or the configuration, and otherwise follows the gRPC port. It
-    is never 0, because the address is printed.
+    The port of its first entry comes from --kafka-port or the configuration, and otherwise follows
+    the gRPC port. No port is 0, because the addresses are printed.
     """
-    from millstream_server.runtime.network.addresses import join_address, split_address
+    from millstream_server.node.listener_syntax import format_entries, parse_entries
     from millstream_server.runtime.network.ports import ReservedPorts
 
-    host, port = split_address(config.kafka_listener or config.listeners)
-    if config.kafka_listener and port and not asked:
-        return config.kafka_listener
-    wanted = asked or (port + 1 if port else 0)
+    if config.kafka_listener and not asked:
+        return _with_fixed_ports(config.kafka_listener)
+    grpc = parse_entries(config.listeners)
+    first, *others = parse_entries(config.kafka_listener) or [grpc[0]._replace(name="")]
+    host, port = first.host, first.port
+    wanted = asked or port + 1
     try:
         with ReservedPorts(host) as ports:
-            for own in filter(None, (config.listeners, config.admin_listener)):
-                ports.take_preferred(split_address(own)[1])
+            for own in (*grpc, *others, *parse_entries(config.admin_listener)):
+                ports.take_preferred(own.port)
             found = ports.take_preferred(wanted)
     except OSError as error:
         raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
-    if wanted:
-        _check_kafka_port(invocation, wanted, found, is_asked=bool(asked))
-    return join_address(host, found)
+    _check_kafka_port(invocation, wanted, found, is_asked=bool(asked))
+    return _with_fixed_ports(format_entries([first._replace(port=found), *others]))
 
 
 def _check_kafka_port(invocation: Invocation, wanted: int, found: int, *, is_asked: bool) -> None:
@@ -325,6 +344,11 @@ def _up_cluster(
     flags = {"auto.create.topics.enable": "true", **given}
     # Each node validates its configuration too, but would report a mistake only in its log.
     shared = load_node_config(config_path, os.environ, flags)
+    if shared.config.all_listeners[1:] or shared.config.model_extra:
+        raise CommandError(
+            "with --brokers each node has one listener: run a single process, or start each node "
+            "with 'millstream serve'"
+        )
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins}
     config.setdefault(_CONSOLE_KEY, True)

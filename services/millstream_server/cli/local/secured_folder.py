@@ -47,6 +47,11 @@ class SecuredFolder:
                 raise CommandError(
                     f"--secure sets {key} itself: remove that setting ({loaded.origins[key]})"
                 )
+        for key in loaded.config.model_extra or ():
+            raise CommandError(
+                f"--secure gives all listeners the same security: remove {key} "
+                f"({loaded.origins[key]})"
+            )
 
     def node_settings(self, stem: str) -> dict[str, str]:
         """Return the settings of the node whose certificate is ``STEM.pem``."""

@@ -19,6 +19,7 @@ from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsSynonym as Synonym,
 )
 from millstream_server.runtime.network.addresses import join_address
+from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 
 
 class _Source(IntEnum):
@@ -88,9 +89,11 @@ def topic_entries(
     return sorted(entries, key=lambda entry: entry.name)
 
 
-def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
-    """Return the settings of this node, by name."""
+def node_entries(config: ClusterConfig, image: Image, listener: ListenerPolicy) -> list[Entry]:
+    """Return the settings of this node, by name, for the clients of a listener."""
     settings = dict(config.node_settings)
+    if listener.name:  # these have the addresses of other listeners
+        del settings["kafka.listener"], settings["kafka.advertised.listener"]
     # Kafka's tools would take Millstream's 0, which means "depends on the number of brokers",
     # literally.
     for name in ("default.replication.factor", "offsets.topic.replication.factor"):
@@ -101,9 +104,9 @@ def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
     for name, key in _DEFAULTS_OF.items():
         settings[name] = NodeSetting(of_topics[key], True, f"Default for {key} of topics.")
     node = image.node(int(settings["node.id"].value))
-    if node is not None:
-        protocol = "SSL" if config.has_tls else "PLAINTEXT"
-        address = f"{protocol}://{join_address(node.kafka_host, node.kafka_port)}"
+    if node is not None and (found := node.listener(listener.name)).kafka_port:
+        name = listener.name or ("SSL" if listener.has_tls else "PLAINTEXT")
+        address = f"{name}://{join_address(found.kafka_host, found.kafka_port)}"
         settings["advertised.listeners"] = NodeSetting(address, False, "For Kafka clients.")
     settings["broker.id"] = settings["node.id"]
     settings["delete.topic.enable"] = NodeSetting(True, True, "Topics can be deleted.")

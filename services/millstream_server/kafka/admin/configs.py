@@ -63,7 +63,7 @@ class Configs:
             results.append(result)
             wanted = set(resource.configuration_keys or ())
             with errors_into(result):
-                entries = self._entries(image, resource.resource_type, resource.resource_name)
+                entries = self._entries(image, resource.resource_type, resource.resource_name, call)
                 result.configs = [one for one in entries if not wanted or one.name in wanted]
             for entry in result.configs:
                 if not request.include_synonyms:
@@ -73,7 +73,7 @@ class Configs:
         return describe.DescribeConfigsResponse(results=results)
 
     def _entries(
-        self, image: Image, kind: int, name: str
+        self, image: Image, kind: int, name: str, call: Call
     ) -> list[describe.DescribeConfigsResourceResult]:
         _check_kind(kind)
         if kind == _TOPIC:
@@ -87,7 +87,7 @@ class Configs:
                 Reason.INVALID_REQUEST,
                 f"this is node {self._node_id}, not {name!r}: send the request to that node",
             )
-        return node_entries(self._config, image)
+        return node_entries(self._config, image, call.caller.listener)
 
     async def alter_keys(
         self, request: incremental.IncrementalAlterConfigsRequest, call: Call

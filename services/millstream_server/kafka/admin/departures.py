@@ -61,7 +61,7 @@ class Departures:
                         await self._plane.wait_for_version(image.version + 1)
 
     def still_listed(
-        self, image: Image, topics: Sequence[TopicState], version: int
+        self, image: Image, topics: Sequence[TopicState], version: int, listener: str
     ) -> list[NodeState]:
         """Return the departed nodes that may have led a partition of the topics that a request
         names."""
@@ -70,7 +70,7 @@ class Departures:
         return [
             node
             for node in image.nodes.values()
-            if node.fenced and node.kafka_port and node.node_id in self._node_ids
+            if node.fenced and node.listener(listener).kafka_port and node.node_id in self._node_ids
             if any(node.node_id in one.replicas for topic in topics for one in topic.partitions)
         ]
 

@@ -16,6 +16,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import auto_create, find_topic
 from millstream_server.kafka.admin import listing
@@ -43,9 +44,10 @@ _Wanted = str | bytes
 
 
 class _Question(NamedTuple):
-    """The fields of a Metadata request that its response depends on."""
+    """The properties of a Metadata request that its response depends on."""
 
     version: int
+    listener: str
     # None means all topics.
     topics: tuple[_Wanted, ...] | None
     topic_operations: bool
@@ -96,7 +98,8 @@ class Discovery:
             )
         if shared and question in self._kept:
             return self._kept[question]
-        self._report_missing_listeners()
+        if not call.listener:  # ListenerWarnings reports the named listeners
+            self._report_missing_listeners()
         response = _response(self._plane.image, question, errors, self._departures, access)
         amendments, call.amendments = call.amendments, ()
         for amend in amendments:
@@ -121,13 +124,15 @@ class Discovery:
                 response.error_code = ErrorCode.MISMATCHED_ENDPOINT_TYPE
             response.error_message = "only brokers speak Kafka's protocol: use bootstrap.servers"
             return response
-        nodes = listing.listed_nodes(image, with_fenced=request.include_fenced_brokers)
+        nodes = listing.listed_nodes(
+            image, call.listener, with_fenced=request.include_fenced_brokers
+        )
         response.controller_id = listing.controller_id(nodes)
         response.brokers = [
             describe_cluster.DescribeClusterBroker(
                 broker_id=node.node_id,
-                host=node.kafka_host,
-                port=node.kafka_port,
+                host=node.listener(call.listener).kafka_host,
+                port=node.listener(call.listener).kafka_port,
                 rack=node.rack or None,
                 is_fenced=node.fenced,
             )
@@ -142,10 +147,16 @@ class Discovery:
         has that effect. The first requests are still served: without a quorum no node has newer
         metadata, and clients must still find the leaders. If a client keeps retrying, this node's
         image is evidently not helping it."""
+        image = self._plane.image
+        if call.listener and image.version and not listing.listed_nodes(image, call.listener):
+            raise ConnectionAbortedError(
+                version_problem(image, call.listener)
+                or f"no running node has registered the listener {call.listener} yet"
+            )
         if self._plane.in_touch():
             self._stale_answers.clear()
             return
-        if not listing.listed_nodes(self._plane.image):
+        if not listing.listed_nodes(image, call.listener):
             raise ConnectionAbortedError("this node has not joined the cluster yet")
         if len(self._stale_answers) >= _COUNTED_CLIENTS_MAX:
             self._stale_answers.clear()
@@ -229,6 +240,7 @@ def _question(request: metadata.MetadataRequest, call: Call) -> _Question:
         topics = tuple(dict.fromkeys(map(wanted_topic, request.topics)))
     return _Question(
         call.version,
+        call.listener,
         topics,
         request.include_topic_authorized_operations,
         request.include_cluster_authorized_operations,
@@ -257,7 +269,7 @@ def _response(
     departures: Departures,
     access: Access,
 ) -> metadata.MetadataResponse:
-    nodes = listing.listed_nodes(image)
+    nodes = listing.listed_nodes(image, question.listener)
     listed = {node.node_id for node in nodes}
     online = {node.node_id for node in nodes if not node.log_dir_offline}
     topics = []
@@ -276,13 +288,13 @@ def _response(
             )
         topics.append(found)
     named = list(filter(None, (find_topic(image, one) for one in question.topics or ())))
-    nodes += departures.still_listed(image, named, question.version)
+    nodes += departures.still_listed(image, named, question.version, question.listener)
     response = metadata.MetadataResponse(
         brokers=[
             metadata.MetadataResponseBroker(
                 node_id=node.node_id,
-                host=node.kafka_host,
-                port=node.kafka_port,
+                host=node.listener(question.listener).kafka_host,
+                port=node.listener(question.listener).kafka_port,
                 rack=node.rack or None,
             )
             for node in nodes

@@ -16,12 +16,12 @@ _NOBODY = -1
 _FIRST_VERSION_WITH_LISTENER_NOT_FOUND = 6
 
 
-def listed_nodes(image: Image, *, with_fenced: bool = False) -> list[NodeState]:
-    """The nodes that have a Kafka listener, by id."""
+def listed_nodes(image: Image, listener: str, *, with_fenced: bool = False) -> list[NodeState]:
+    """The nodes that have a Kafka port on this listener, by id."""
     return [
         node
         for _, node in sorted(image.nodes.items())
-        if node.kafka_port and (with_fenced or not node.fenced)
+        if node.listener(listener).kafka_port and (with_fenced or not node.fenced)
     ]
 
 

@@ -7,6 +7,7 @@ because the other nodes follow the image and not the log.
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_server.cluster.listener_addresses import quorum_for
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
 from millstream_server.kafka.protocol.route import Call
@@ -31,6 +32,7 @@ async def describe_quorum(
         quorum = (await plane.describe_quorum()).quorum
     except ServiceError as error:
         return describe.DescribeQuorumResponse(error.reason.kafka_code, error.message)
+    quorum = quorum_for(quorum, plane.image, call.listener)
     return describe.DescribeQuorumResponse(
         topics=[describe.TopicData(_TOPIC, [_partition(quorum)])],
         nodes=[

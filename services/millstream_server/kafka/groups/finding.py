@@ -12,6 +12,7 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,
@@ -49,7 +50,7 @@ class CoordinatorFinder:
         several = call.version >= _FIRST_VERSION_WITH_KEYS
         keys = list(dict.fromkeys(request.coordinator_keys)) if several else [request.key]
         if request.key_type == _GROUP:
-            found = await self._of_groups(keys)
+            found = await self._of_groups(keys, call.listener)
         else:
             unknown = ErrorCode.INVALID_REQUEST, f"key type {request.key_type} is not known"
             code, why = _UNSUPPORTED.get(request.key_type, unknown)
@@ -71,7 +72,7 @@ class CoordinatorFinder:
             port=one.port,
         )
 
-    async def _of_groups(self, group_ids: Sequence[str]) -> list[Coordinator]:
+    async def _of_groups(self, group_ids: Sequence[str], listener: str) -> list[Coordinator]:
         if not group_ids:  # a caller whose groups are all denied must not create the shards
             return []
         try:
@@ -84,7 +85,7 @@ class CoordinatorFinder:
             async with asyncio.timeout(_WAIT_MS / 1000):
                 while await self._lacks_owner([one for one in image.shards if one.shard in shards]):
                     image = await self._plane.wait_for_version(image.version + 1)
-        return [self._of_group(self._plane.image, group_id) for group_id in group_ids]
+        return [self._of_group(self._plane.image, group_id, listener) for group_id in group_ids]
 
     async def _lacks_owner(self, leases: Sequence[ShardLease]) -> bool:
         for owner in map(self._plane.image.node, {one.owner_id for one in leases}):
@@ -92,15 +93,22 @@ class CoordinatorFinder:
                 return True
         return False
 
-    def _of_group(self, image: Image, group_id: str) -> Coordinator:
+    def _of_group(self, image: Image, group_id: str, listener: str) -> Coordinator:
         try:
             _, owner = coordinator_of(image, group_id)
         except ServiceError as error:
             return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
-        if owner.kafka_port:
+        found = owner.listener(listener)
+        if found.kafka_port:
             return Coordinator(
-                key=group_id, node_id=owner.node_id, host=owner.kafka_host, port=owner.kafka_port
+                key=group_id, node_id=owner.node_id, host=found.kafka_host, port=found.kafka_port
             )
+        if listener:  # ListenerWarnings logs this case
+            why = version_problem(image, listener) or (
+                f"the group's coordinator, node {owner.node_id}, has no listener {listener} in "
+                "kafka.listener"
+            )
+            return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
         if self._told.get(owner.node_id) != owner.epoch:
             self._told[owner.node_id] = owner.epoch
             _log.warning(

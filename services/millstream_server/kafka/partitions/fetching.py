@@ -128,7 +128,7 @@ class _Fetch(Struct, eq=False):
         if node_id is None or replica.state.followers.has_deleted(node_id, offset):
             return None
         node = image.node(node_id)
-        return node_id if node is not None and node.kafka_port else None
+        return node_id if node and node.listener(self._exchange.call.listener).kafka_port else None
 
     def _has_enough(self) -> bool:
         missing = self._request.min_bytes
@@ -229,7 +229,8 @@ class _Fetch(Struct, eq=False):
         by_id = self._exchange.call.version >= _FIRST_WITH_TOPIC_IDS
         result.error_code = partition_code(error, by_id=by_id)
         result.high_watermark = -1
-        if found := self._leaders.elsewhere(topic_id, result.partition_index, result.error_code):
+        number, listener = result.partition_index, self._exchange.call.listener
+        if found := self._leaders.elsewhere(topic_id, number, result.error_code, listener):
             leader, endpoint = found
             result.current_leader = fetch.LeaderIdAndEpoch(*leader)
             if (node := fetch.NodeEndpoint(*endpoint)) not in self._response.node_endpoints:

@@ -58,18 +58,18 @@ class Leaders:
         )
 
     def elsewhere(
-        self, topic_id: bytes, number: int, code: int
+        self, topic_id: bytes, number: int, code: int, listener: str
     ) -> tuple[tuple[int, int], tuple[int, str, int, str | None]] | None:
         """If the error code redirects the client to another broker, return the leader's id and
-        epoch, and its endpoint: id, host, port and rack (KIP-951)."""
+        epoch, and its endpoint on the client's listener: id, host, port and rack (KIP-951)."""
         image = self.context.cluster.image
         known = image.partition(topic_id, number)
         if code not in _MOVED or known is None or known.leader_id == self.context.node_id:
             return None
         leader = image.node(known.leader_id)
-        if leader is None or not leader.kafka_port:
+        if leader is None or not (found := leader.listener(listener)).kafka_port:
             return None
-        endpoint = (leader.node_id, leader.kafka_host, leader.kafka_port, leader.rack or None)
+        endpoint = (leader.node_id, found.kafka_host, found.kafka_port, leader.rack or None)
         return (leader.node_id, known.leader_epoch), endpoint
 
     async def wait_for_leadership(self, is_coming: Callable[[], bool]) -> None:

@@ -225,7 +225,8 @@ class Producing:
         result.base_offset = -1
         if refusal.reason != Reason.UNKNOWN_TOPIC:  # That message names an id instead of the topic.
             result.error_message = refusal.message
-        if found := self._leaders.elsewhere(topic_id, result.index, result.error_code):
+        listener = pending.exchange.call.listener
+        if found := self._leaders.elsewhere(topic_id, result.index, result.error_code, listener):
             leader, endpoint = found
             result.current_leader = produce.LeaderIdAndEpoch(*leader)
             if (place := produce.NodeEndpoint(*endpoint)) not in pending.response.node_endpoints:

@@ -46,6 +46,7 @@ from millstream_server.kafka.protocol.messages import (
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.rpc.callers import Caller, Login
+from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from millstream_server.runtime.system.platform import set_socket_option
 from millstream_server.security.serving.guard import Guard
 
@@ -69,6 +70,7 @@ _COUNTED_BYTES_MIN = 1024
 class Port(Protocol):
     """The state that the connections of a port share."""
 
+    listener: ListenerPolicy
     limits: Limits
     budget: TimeBudget
     request_memory: RequestMemory
@@ -152,14 +154,17 @@ class Connection(asyncio.BufferedProtocol):
         mapping = PrincipalMapping() if guard is None else guard.config.principal_mapping
         certificate = transport.get_extra_info("peercert")
         principal, problem = mapping.apply(identity_of(certificate))
-        self._caller = Caller(principal, address_of(self._address), certificate_problem=problem)
+        listener = self._port.listener
+        self._caller = Caller(
+            principal, address_of(self._address), certificate_problem=problem, listener=listener
+        )
         self._has_tls = self._reads_far_ahead = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if pause_s := self._port.reconnect_pauses.left_s(self._address[0], self._loop.time()):
             self._held_back = True
             self._loop.call_later(pause_s, self._pause_ended)
-        if guard is not None and guard.config.authentication_mode != "off":
+        if guard is not None and listener.authentication_mode != "off":
             self._open_session(guard)
         self._port.admit(self)
         if certificate and self._session is not None and not self._closed:
@@ -176,7 +181,7 @@ class Connection(asyncio.BufferedProtocol):
         routes, limits = self._port.routes.by_key, self._port.limits
         self._handlers[routes[sasl_handshake.API.key]] = session.handshake
         self._handlers[routes[sasl_authenticate.API.key]] = session.authenticate
-        if guard.config.authentication_mode == "required" and not self._caller.principal:
+        if self._port.listener.authentication_mode == "required" and not self._caller.principal:
             self.must_log_in, self._reads_far_ahead, self._is_metered = True, False, False
             self._frames.set_limits(limits.login_request_bytes_max, login=True)
             reason = f"the client did not log in within {limits.login_ms_max} ms"

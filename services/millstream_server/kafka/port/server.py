@@ -1,8 +1,9 @@
-"""The Kafka port of a node: its connections, and the limits that they share."""
+"""The Kafka port of a listener: its connections, and the limits that they share."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -16,13 +17,14 @@ from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
+from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
 from millstream_server.security.serving.guard import Guard
 
 # How often all connections are checked within the shortest of their time limits.
 _CHECKS_PER_LIMIT = 15
 
 
-class KafkaServer(Collector):
+class KafkaServer:
     """Implements ``Port``. Binds its port when it is created, and serves after ``start``."""
 
     def __init__(
@@ -33,8 +35,10 @@ class KafkaServer(Collector):
         *,
         tls: TlsContext | None,
         on_refused: Callable[[str, str], None],
+        listener: ListenerPolicy = DEFAULT_LISTENER,
     ) -> None:
         """Raises RuntimeError when the address cannot be used."""
+        self.listener = listener
         self.limits = limits
         self.budget = budget
         self.on_refused = on_refused
@@ -57,8 +61,7 @@ class KafkaServer(Collector):
         """Accept connections. Without a guard, every client has full access."""
         self.guard = guard
         self.routes = Routes(routes)
-        requires_login = guard is not None and guard.config.authentication_mode == "required"
-        lobby = self._lobby if requires_login else None
+        lobby = self._lobby if self.listener.authentication_mode == "required" else None
         self._listener.start(lambda: Connection(self), self.forget, lobby)
         self._check_progress()
 
@@ -119,14 +122,31 @@ class KafkaServer(Collector):
         for connection in tuple(self._connections):
             connection.check_progress(loop.time())
 
+    @property
+    def connection_count(self) -> int:
+        """The number of open connections."""
+        return len(self._connections)
+
+
+class KafkaMetrics(Collector):
+    """Reports the totals of all Kafka ports of a node."""
+
+    def __init__(self, servers: Sequence[KafkaServer]) -> None:
+        self._servers = servers
+
     def collect(self) -> Iterator[Metric]:
         """See ``Collector``."""
         yield GaugeMetricFamily(
-            "millstream_kafka_connections", "Connections to the Kafka port.", len(self._connections)
+            "millstream_kafka_connections",
+            "Connections to the Kafka port.",
+            sum(server.connection_count for server in self._servers),
         )
         requests = CounterMetricFamily(
             "millstream_kafka_requests", "Requests on the Kafka port.", labels=("request",)
         )
-        for name, count in self.routes.counts.items():
+        counts: Counter[str] = Counter()
+        for server in self._servers:
+            counts.update(server.routes.counts)
+        for name, count in counts.items():
             requests.add_metric((name,), count)
         yield requests

@@ -31,6 +31,11 @@ class Call(Struct):
         """The client's address, without the port."""
         return self.caller.host
 
+    @property
+    def listener(self) -> str:
+        """The name of the client's listener, which selects the addresses that it receives."""
+        return self.caller.listener.name
+
     async def audited(self, twin: Any, work: Awaitable[_Result], names: Names) -> _Result:
         """Await the work for one part of the request, and write the same audit line as for the
         equivalent gRPC request ``twin``. The work fails by raising ServiceError."""

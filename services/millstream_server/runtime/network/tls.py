@@ -1,4 +1,4 @@
-"""Loads and checks the TLS certificate of a node, and creates TLS contexts from it.
+"""Loads and checks the TLS certificates of a node, and creates TLS contexts from them.
 
 Callers need a certificate from the cluster's certificate authority (CA), unless ``tls.client.auth``
 is optional. Nodes always present theirs, because it identifies them; see ``node_name``.
@@ -16,6 +16,7 @@ from millstream_server.runtime.network.channels import ChannelOptions
 from millstream_server.runtime.network.node_name import NodeName, is_dns_label, named_node
 
 _HANDSHAKE_STEPS_MAX = 20
+_CHANGED = "the tls.* files changed while the node was reading them: try again"
 #: The certificate chain, the private key and the CA certificates.
 TlsContents = tuple[bytes, bytes, bytes]
 
@@ -30,13 +31,59 @@ class TlsFiles(Struct, frozen=True):
     # The node's certificate, followed by intermediate certificates, if any.
     certificate: str
     key: str
-    # The CA certificates that are trusted for nodes and clients.
+    # The CA certificates that are trusted for nodes and clients. Empty: a named listener that
+    # requests no client certificates.
     ca: str
     client_certificate_optional: bool = False
 
 
-class NodeTls:
-    """The TLS identity of a node. Created by ``load``; never reveals its key."""
+class ListenerTls:
+    """The certificate that a listener presents to clients. Never reveals its key."""
+
+    def __init__(
+        self, contents: TlsContents, presented: dict[str, Any], server: ssl.SSLContext
+    ) -> None:
+        self._contents = contents
+        names = presented.get("subjectAltName", ())
+        self._hosts = frozenset(value for kind, value in names if kind in ("DNS", "IP Address"))
+        #: When the certificate expires, Unix time in seconds.
+        self.expires_at_s = ssl.cert_time_to_seconds(presented["notAfter"])
+        #: The context for the listener's ports. It rejects certificates that are not trusted.
+        self.server_context = server
+
+    def is_made_of(self, contents: TlsContents) -> bool:
+        """True if it was loaded from files with this content."""
+        return contents == self._contents
+
+    def names_host(self, host: str) -> bool:
+        """True if clients that connect to this host accept the certificate."""
+        _, _, parent = host.partition(".")
+        return f"*.{parent}" in self._hosts or any(is_host(host, name) for name in self._hosts)
+
+
+def load_listener_tls(files: TlsFiles) -> ListenerTls:
+    """Read the files of a named listener. No node connects to it, so its certificate need not name
+    the node, and may come from a CA that only its clients know. Raises TlsError."""
+    contents = read_files(files)
+    server = _context(ssl.PROTOCOL_TLS_SERVER, files)
+    # This client trusts the certificate itself, and so checks only its validity period and purpose.
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    try:
+        client.load_verify_locations(files.certificate)
+    except OSError:
+        raise TlsError(_CHANGED) from None
+    presenter = _context(ssl.PROTOCOL_TLS_SERVER, TlsFiles(files.certificate, files.key, "", True))
+    presented = _presented(
+        presenter, client, f"clients would reject tls.certificate.file {files.certificate}"
+    )
+    if read_files(files) != contents:
+        raise TlsError(_CHANGED)
+    return ListenerTls(contents, presented, server)
+
+
+class NodeTls(ListenerTls):
+    """The TLS identity of a node, which its first listener presents. Created by ``load``."""
 
     def __init__(
         self,
@@ -46,15 +93,8 @@ class NodeTls:
         server: ssl.SSLContext,
         client: ssl.SSLContext,
     ) -> None:
-        self._certificate, self._key, self._ca = contents
+        super().__init__(contents, presented, server)
         self.name = name
-        self._hosts = frozenset(
-            value for kind, value in presented["subjectAltName"] if kind in ("DNS", "IP Address")
-        )
-        #: When the certificate expires, Unix time in seconds.
-        self.expires_at_s = ssl.cert_time_to_seconds(presented["notAfter"])
-        #: The context for the node's port. It rejects certificates that are not trusted.
-        self.server_context = server
         self._client_context = client
 
     @classmethod
@@ -68,9 +108,13 @@ class NodeTls:
         contents = read_files(files)
         server = _context(ssl.PROTOCOL_TLS_SERVER, files)
         client = _context(ssl.PROTOCOL_TLS_CLIENT, files)
-        presented = _presented(server, client, files)
+        rejection = (
+            f"other nodes would reject tls.certificate.file {files.certificate} with tls.ca.file "
+            f"{files.ca}"
+        )
+        presented = _presented(server, client, rejection)
         if read_files(files) != contents:
-            raise TlsError("the tls.* files changed while the node was reading them: try again")
+            raise TlsError(_CHANGED)
         names = [name for kind, name in presented.get("subjectAltName", ()) if kind == "DNS"]
         wanted = NodeName(cluster_id, node_id)
         if named_node(names) != wanted:
@@ -80,15 +124,6 @@ class NodeTls:
                 f"{', '.join(names) or 'none'}"
             )
         return cls(wanted, contents, presented, server, client)
-
-    def is_made_of(self, contents: TlsContents) -> bool:
-        """True if it was loaded from files with this content."""
-        return contents == (self._certificate, self._key, self._ca)
-
-    def names_host(self, host: str) -> bool:
-        """True if clients that connect to this host accept the certificate."""
-        _, _, parent = host.partition(".")
-        return f"*.{parent}" in self._hosts or any(is_host(host, name) for name in self._hosts)
 
     def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
         """Open a channel to a node of this cluster. Connecting fails unless the certificate at the
@@ -102,7 +137,7 @@ def read_files(files: TlsFiles) -> TlsContents:
     return (
         _read("tls.certificate.file", files.certificate),
         _read("tls.key.file", files.key),
-        _read("tls.ca.file", files.ca),
+        _read("tls.ca.file", files.ca) if files.ca else b"",
     )
 
 
@@ -114,13 +149,13 @@ def _read(key: str, path: str) -> bytes:
         raise TlsError(f"cannot read {key} {path}: {error.strerror}") from None
 
 
-def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
+def _presented(server: ssl.SSLContext, client: ssl.SSLContext, rejection: str) -> dict[str, Any]:
     """Return the certificate as a peer sees it, by running an in-memory handshake of the node with
     itself.
 
     Every problem that would make peers reject the certificate (a wrong CA, validity period, purpose
-    or key) is thus reported when the node starts, instead of when connections fail. Raises
-    TlsError.
+    or key) is thus reported when the node starts, instead of when connections fail. Raises a
+    TlsError, which begins with ``rejection`` if the certificate is not accepted.
     """
     client.check_hostname = False  # the caller checks the names
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -140,10 +175,7 @@ def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) 
                 client.check_hostname = True
                 return dict(sides[1].getpeercert() or {})
     except ssl.SSLCertVerificationError as error:
-        raise TlsError(
-            f"other nodes would reject tls.certificate.file {files.certificate} with tls.ca.file "
-            f"{files.ca}: {error.verify_message}"
-        ) from None
+        raise TlsError(f"{rejection}: {error.verify_message}") from None
     except ssl.SSLError as error:
         raise TlsError(f"TLS does not work with these files: {error.reason}") from None
     raise TlsError("TLS does not work with these files: the handshake does not finish")
@@ -168,6 +200,9 @@ def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
             else f"tls.certificate.file {files.certificate} and tls.key.file {files.key} must be "
             "a certificate and its key in PEM format, and the key must not have a password"
         ) from None
+    if is_optional and not files.ca:
+        context.verify_mode = ssl.CERT_NONE
+        return context
     try:
         context.load_verify_locations(files.ca)
     except OSError:

@@ -9,42 +9,37 @@ keeps the old certificate.
 import asyncio
 import ssl
 import time
+from collections.abc import Sequence
 
 import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Gauge
 
 from millstream_server.runtime.network.channels import ChannelOptions
-from millstream_server.runtime.network.tls import NodeTls, TlsError, TlsFiles, read_files
+from millstream_server.runtime.network.tls import (
+    ListenerTls,
+    NodeTls,
+    TlsError,
+    TlsFiles,
+    load_listener_tls,
+    read_files,
+)
 
 _log = structlog.get_logger()
 _PERIOD_S = 5.0
 
 
-class RenewedTls:
-    """The TLS identity of a node, from the last usable version of its files."""
+class RenewedListenerTls:
+    """The certificate of a named listener, from the last usable version of its files."""
 
     def __init__(
-        self,
-        files: TlsFiles,
-        cluster_id: str,
-        node_id: int,
-        *,
-        host: str,
-        registry: CollectorRegistry,
-        period_s: float = _PERIOD_S,
+        self, files: TlsFiles, name: str, *, host: str, period_s: float = _PERIOD_S
     ) -> None:
         """``host``: the host that clients connect to. Raises TlsError if the files are unusable."""
         self._files = files
-        self._cluster_id = cluster_id
-        self._node_id = node_id
+        self._name = name
         self._host = host
         self._period_s = period_s
-        self._expiry = Gauge(
-            "millstream_certificate_expiry_timestamp_seconds",
-            "Expiry of the node's certificate, as Unix time.",
-            registry=registry,
-        )
         # The reason why the newest files are unusable, and how many consecutive checks found it.
         self._refusal = ("", 0)
         self._following: asyncio.Task[None] | None = None
@@ -56,9 +51,10 @@ class RenewedTls:
         offer ALPN."""
         return self._tls.server_context
 
-    def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
-        """A channel to a node of this cluster; see ``NodeTls.dial``."""
-        return self._tls.dial(node_id, address, options)
+    @property
+    def expires_at_s(self) -> float:
+        """When the current certificate expires, as Unix time."""
+        return self._tls.expires_at_s
 
     def start(self) -> None:
         """Start to check the files for changes."""
@@ -91,12 +87,14 @@ class RenewedTls:
             await asyncio.sleep(self._period_s)
             await self.reload()
 
-    def _load(self) -> NodeTls:
-        return NodeTls.load(self._files, self._cluster_id, self._node_id)
+    def _load(self) -> ListenerTls:
+        try:
+            return load_listener_tls(self._files)
+        except TlsError as error:
+            raise TlsError(f"the listener {self._name}: {error}") from None
 
-    def _use(self, tls: NodeTls) -> None:
+    def _use(self, tls: ListenerTls) -> None:
         self._tls = tls
-        self._expiry.set(tls.expires_at_s)
         if not tls.names_host(self._host):
             _log.warning(
                 "clients cannot verify this node: its certificate does not name the host that "
@@ -116,3 +114,39 @@ class RenewedTls:
                 "new TLS files cannot be used: keeping the current certificate and trying again",
                 reason=reason,
             )
+
+
+class RenewedTls(RenewedListenerTls):
+    """The TLS identity of a node, for its first listener and its connections to other nodes."""
+
+    _tls: NodeTls
+
+    def __init__(
+        self,
+        files: TlsFiles,
+        cluster_id: str,
+        node_id: int,
+        *,
+        host: str,
+        period_s: float = _PERIOD_S,
+    ) -> None:
+        """Raises TlsError if other nodes would not accept the files as this node's."""
+        self._cluster_id = cluster_id
+        self._node_id = node_id
+        super().__init__(files, "", host=host, period_s=period_s)
+
+    def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
+        """A channel to a node of this cluster; see ``NodeTls.dial``."""
+        return self._tls.dial(node_id, address, options)
+
+    def _load(self) -> NodeTls:
+        return NodeTls.load(self._files, self._cluster_id, self._node_id)
+
+
+def report_expiry(registry: CollectorRegistry, certificates: Sequence[RenewedListenerTls]) -> None:
+    """Add the metric that alerts use to find certificates that are not being renewed."""
+    Gauge(
+        "millstream_certificate_expiry_timestamp_seconds",
+        "Expiry of the node's certificate, as Unix time. With several listeners, the earliest.",
+        registry=registry,
+    ).set_function(lambda: min(one.expires_at_s for one in certificates))

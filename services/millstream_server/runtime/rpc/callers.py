@@ -1,7 +1,8 @@
 """Identifies the caller of a request.
 
 A node is identified by its certificate or by the cluster's secret, never by the content of a
-message (CVE-2018-1288). Only a node may make a call on behalf of a client.
+message (CVE-2018-1288), and only on the first listener. Only a node may make a call on behalf of a
+client.
 """
 
 import asyncio
@@ -11,6 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 import grpc
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream.transport.forwarding import CLIENT
 from millstream_protocol.errors import Reason, ServiceError
@@ -20,11 +22,14 @@ from millstream_server.runtime.network.node_secret import NODE_PROOF
 from millstream_server.runtime.network.tls_principals import PrincipalMapping, default_principal
 from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
+from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 #: The metadata key with the client's principal in a forwarded call. ``CLIENT`` has its address.
 PRINCIPAL = "millstream-principal-bin"
+#: The metadata key with the name of the client's listener in a forwarded call.
+LISTENER = "millstream-listener"
 #: The metadata key of a call that must not be forwarded to a group's coordinator.
 DIRECT = "millstream-direct"
 #: The principal of a caller without credentials.
@@ -70,6 +75,9 @@ class Caller(NamedTuple):
     certificate_problem: str = ""
     #: Adds fields that only the handler knows to the audit line of the call, if it has one.
     add_to_audit: Callable[[Mapping[str, Any]], None] = lambda fields: None
+    #: The listener on which the call arrived. In a forwarded call, the name is that of the
+    #: client's listener.
+    listener: ListenerPolicy = DEFAULT_LISTENER
 
     @property
     def host(self) -> str:
@@ -112,11 +120,13 @@ class Callers:
         cluster_id: str | None = None,
         proofs: NodeProofs | None = None,
         mapping: PrincipalMapping | None = None,
+        listener: ListenerPolicy = DEFAULT_LISTENER,
     ) -> None:
         """With a ``cluster_id``, a caller is a node only if it has the certificate of a node of
         that cluster. With ``proofs``, it must send a proof of the cluster secret. Otherwise every
         caller is treated as a node, which is safe only on a trusted network. ``mapping`` applies to
-        the certificates of clients."""
+        the certificates of clients. On a ``listener`` with a name, no caller is a node."""
+        self.listener = listener
         self._cluster_id = cluster_id
         self._proofs = proofs
         self._mapping = mapping or PrincipalMapping()
@@ -130,6 +140,8 @@ class Callers:
 
     def verified_node_id(self, context: Context) -> int | None:
         """Like ``node_id``, but raises ServiceError if the host has sent too many wrong proofs."""
+        if self.listener.name:
+            return None
         if self._proofs is not None:
             metadata: dict[str, Any] = dict(context.invocation_metadata() or ())
             if NODE_PROOF not in metadata:
@@ -165,8 +177,18 @@ class Callers:
             principal = default_principal(context.auth_context())
         else:
             principal, problem = self._mapping.apply(context.auth_context())
+        listener = self.listener
+        if forwarded and LISTENER in metadata:
+            listener = replace(listener, name=metadata[LISTENER])
         return Caller(
-            principal, address, node_id, deadline_s, forwarded, direct, certificate_problem=problem
+            principal,
+            address,
+            node_id,
+            deadline_s,
+            forwarded,
+            direct,
+            certificate_problem=problem,
+            listener=listener,
         )
 
 

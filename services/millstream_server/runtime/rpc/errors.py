@@ -11,6 +11,8 @@ from millstream_protocol.errors import Reason, ServiceError
 
 DOMAIN = "millstream.dev"
 _ADVICE_PREFIX = "RETRY_ADVICE_"
+# The transport's text for a failed connection attempt continues with the address.
+_NOT_CONNECTED = "failed to connect to all addresses"
 _STATUS_CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
@@ -22,6 +24,18 @@ class PlainStatus(Exception):
         super().__init__(message)
         self.code = code
         self.message = message
+
+
+class _NotConnected(ServiceError):
+    """Another node cannot be reached. Its address belongs to the first listener, so it appears in
+    ``str()`` for logs, but not in the message for clients."""
+
+    def __init__(self, text: str) -> None:
+        super().__init__(Reason.UNAVAILABLE, "the node failed to connect to another node")
+        self._text = text
+
+    def __str__(self) -> str:
+        return f"{self.reason}: {self._text}"
 
 
 def add_advice(results: Iterable[Any]) -> None:
@@ -73,9 +87,9 @@ def code_of(context: grpc.aio.ServicerContext[Any, Any]) -> grpc.StatusCode:
     return _STATUS_CODES.get(code, grpc.StatusCode.UNKNOWN) if code else grpc.StatusCode.OK
 
 
-def error_of(call_error: grpc.RpcError) -> ServiceError:
+def error_of(call_error: grpc.RpcError, *, with_address: bool = False) -> ServiceError:
     """The error of a failed call to another node; UNAVAILABLE if the call failed without one of our
-    reasons."""
+    reasons. Pass ``with_address`` only if the error goes to a client of the first listener."""
     details = getattr(call_error, "trailing_metadata", lambda: None)() or ()
     for key, value in details:
         if key == "grpc-status-details-bin":
@@ -94,6 +108,8 @@ def error_of(call_error: grpc.RpcError) -> ServiceError:
         return ServiceError(Reason.TIMED_OUT, text)
     if code == grpc.StatusCode.INVALID_ARGUMENT:
         return ServiceError(Reason.INVALID_REQUEST, text)
+    if text.startswith(_NOT_CONNECTED) and not with_address:
+        return _NotConnected(text)
     return ServiceError(Reason.UNAVAILABLE, text)
 
 

@@ -1,7 +1,7 @@
 """Forwards a client's call to another node: a partition leader, a coordinator or the controller.
 
-The call carries the client's principal and address, and its timeout ends no later than the client's
-deadline. ``Callers.identify`` restores the caller on the receiving node.
+The call carries the client's principal, address and listener, and its timeout ends no later than
+the client's deadline. ``Callers.identify`` restores the caller on the receiving node.
 """
 
 from collections.abc import Awaitable, Callable
@@ -12,7 +12,7 @@ import grpc
 from millstream.transport.forwarding import CLIENT
 from millstream_metadata.security.principals import NODE_NAME
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.rpc.callers import ANY_NODE, DIRECT, PRINCIPAL, Caller
+from millstream_server.runtime.rpc.callers import ANY_NODE, DIRECT, LISTENER, PRINCIPAL, Caller
 from millstream_server.runtime.rpc.errors import error_of
 
 _Response = TypeVar("_Response")
@@ -30,6 +30,8 @@ def call_options(caller: Caller | None, timeout_s: float | None) -> dict[str, An
     is_own_call = caller.node_id not in (None, ANY_NODE) and not caller.forwarded
     if principal := NODE_NAME if is_own_call else caller.principal:
         metadata.append((PRINCIPAL, principal.encode()))
+    if caller.listener.name:
+        metadata.append((LISTENER, caller.listener.name))
     return {"timeout": timeout_s, "metadata": tuple(metadata)}
 
 
@@ -48,4 +50,5 @@ async def forward(
     except grpc.RpcError as error:
         if if_unimplemented and error.code() is grpc.StatusCode.UNIMPLEMENTED:
             raise ServiceError(Reason.UNSUPPORTED, if_unimplemented) from None
-        raise error_of(error) from None
+        is_inside = caller is not None and not caller.listener.name
+        raise error_of(error, with_address=is_inside) from None

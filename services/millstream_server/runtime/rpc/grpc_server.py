@@ -1,5 +1,6 @@
-"""The one gRPC port of a node: limits, health, reflection, browsers."""
+"""The gRPC ports of a node: limits, health, reflection, browsers."""
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
 
@@ -62,10 +63,17 @@ def make_server(
     )
 
 
-class GrpcServer:
-    """A server with metrics, health and, unless switched off, reflection.
+#: Creates the front end for HTTP clients, given the functions that report rejected connections and
+#: exports.
+NewWeb = Callable[[OnRefused, OnRefused], Web]
 
-    Add services to ``table`` between construction and ``start``.
+
+class GrpcServer:
+    """Serves one table of calls, with metrics, health and, unless switched off, reflection.
+
+    Each listener has a transport server of its own, so that its clients cannot exhaust the buffers
+    or the connection limits of another listener. Add the further listeners first, then add services
+    to ``table``, and then call ``start``.
     """
 
     def __init__(
@@ -77,35 +85,57 @@ class GrpcServer:
         callers: Callers | None = None,
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
-        web: Callable[[OnRefused, OnRefused], Web] | None = None,
+        web: NewWeb | None = None,
         budget: TimeBudget | None = None,
-        requires_login: bool = False,
     ) -> None:
-        """``callers`` identifies nodes; by default every caller is treated as a node.
-        ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context of each
-        new connection; without it the port is plaintext. ``web`` creates the front end for
-        HTTP clients, given the functions that report rejected connections and exports. ``budget``
-        limits the time spent on clients. With ``requires_login``, a connection can hold little
-        memory until it has logged in. Raises RuntimeError if the address is in use."""
+        """Bind the first listener. ``callers`` identifies nodes; by default every caller is treated
+        as a node. ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context
+        of each new connection; without it the port is plaintext. ``budget`` limits the time spent
+        on clients. Raises RuntimeError if the address is in use."""
         self._reflection = reflection
-        self.refused = refused = RefusedPeers(registry)
-        self.server = make_server(
+        self._budget = budget
+        self._health = HealthServicer()
+        self._servers: list[Server] = []
+        self.refused = RefusedPeers(registry)
+        #: Called with the peer's address when a connection to any listener has been closed.
+        self.on_closed: Callable[[str], None] = lambda peer: None
+        callers = callers or Callers()
+        server = self._new_server(callers, web)
+        self.table = CallTable(
+            server, registry, callers=callers, topic_names=topic_names, refused=self.refused
+        )
+        self.port = self._bind(server, address, callers, tls)
+
+    def add_listener(
+        self, address: str, callers: Callers, tls: TlsContext | None, web: NewWeb | None
+    ) -> int:
+        """Bind a named listener, and return its port. Raises RuntimeError like the constructor."""
+        assert callers.listener.name, "only the first listener may accept nodes"
+        server = self._new_server(callers, web)
+        self.table.add_server(server, callers)
+        return self._bind(server, address, callers, tls)
+
+    def _new_server(self, callers: Callers, web: NewWeb | None) -> Server:
+        refused = self.refused
+        server = make_server(
             refused.note_connection,
             web(refused.note_connection, refused.note_export) if web is not None else None,
-            budget,
+            self._budget,
             callers,
         )
-        self.table = CallTable(
-            self.server, registry, callers=callers, topic_names=topic_names, refused=refused
-        )
-        self.server.add_generic_rpc_handlers((UnservedExports(refused.note_export),))
-        if requires_login:
-            self.server.require_login(partial(screen, self.table))
-        self._health = HealthServicer()
+        server.add_generic_rpc_handlers((UnservedExports(refused.note_export),))
+        self._servers.append(server)
+        return server
+
+    def _bind(self, server: Server, address: str, callers: Callers, tls: TlsContext | None) -> int:
+        mode = callers.listener.authentication_mode
+        if mode != "off":
+            server.enforce_certificate_expiry(callers.is_client_certificate)
+        if mode == "required":  # a connection can hold little memory until it has logged in
+            server.require_login(partial(screen, self.table, callers))
         if tls is None:
-            self.port = self.server.add_insecure_port(address)
-        else:
-            self.port = self.server.add_tls_port(address, tls)
+            return server.add_insecure_port(address)
+        return server.add_tls_port(address, tls)
 
     async def start(self) -> None:
         """Start to serve. The health of each service in the table is NOT_SERVING at first."""
@@ -118,7 +148,9 @@ class GrpcServer:
         self._health.set(LIVE, serving=True)
         for name in (STARTUP, READY, *services):
             self._health.set(name, serving=False)
-        await self.server.start()
+        for server in self._servers:
+            server.on_closed = self.on_closed
+            await server.start()
 
     async def set_serving(self, *names: str, serving: bool = True) -> None:
         """Set the health of these entries to SERVING or NOT_SERVING."""
@@ -128,4 +160,4 @@ class GrpcServer:
     async def stop(self, grace_s: float) -> None:
         """Reject new calls, and cancel the running calls after ``grace_s`` seconds."""
         self._health.shut_down()
-        await self.server.stop(grace_s)
+        await asyncio.gather(*(server.stop(grace_s) for server in self._servers))

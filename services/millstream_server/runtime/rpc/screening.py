@@ -14,7 +14,7 @@ from millstream.transport.server_call import Handler
 from millstream.transport.strangers import Anonymous
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.network.node_secret import NODE_PROOF
-from millstream_server.runtime.rpc.callers import Context
+from millstream_server.runtime.rpc.callers import Callers, Context
 from millstream_server.runtime.rpc.errors import code_and_trailers
 from millstream_server.runtime.rpc.otlp import METHODS
 from millstream_server.runtime.rpc.table import CallTable
@@ -66,7 +66,7 @@ class _Credentials:
 
 
 async def screen(
-    table: CallTable, http_method: bytes, path: bytes, fields: Fields, peer: str
+    table: CallTable, callers: Callers, http_method: bytes, path: bytes, fields: Fields, peer: str
 ) -> Anonymous | None:
     """Implements the transport's ``Screen``. The body of a request is read only after a login, or
     if its method needs none. Other requests get the response that they would get anyway."""
@@ -76,7 +76,7 @@ async def screen(
         method = path.decode("latin-1")
         method = METHODS.get(method.partition("?")[0], method)
         try:
-            if await table.logs_in(method, cast("Context", _Credentials(fields, peer))):
+            if await table.logs_in(callers, method, cast("Context", _Credentials(fields, peer))):
                 return None
             bytes_max = _OPEN_BYTES_MAX if table.is_open(method) else 0
         except ServiceError as error:

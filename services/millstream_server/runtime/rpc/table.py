@@ -10,7 +10,7 @@ import asyncio
 import time
 from collections.abc import Callable, Mapping, MutableMapping
 from contextlib import aclosing
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Protocol
 
 import grpc
@@ -61,7 +61,7 @@ class ApiCounters(Protocol):
 
 
 class CallTable:
-    """The methods that one server serves."""
+    """The methods that a node serves, on the servers of all its listeners."""
 
     def __init__(
         self,
@@ -75,7 +75,6 @@ class CallTable:
         """By default every caller is treated as a node. ``topic_names`` resolves topic ids for the
         audit log."""
         registry = registry or CollectorRegistry()
-        self.callers = callers or Callers()
         self.topic_names = topic_names
         self.refused = refused or RefusedPeers(registry)
         self.metrics = GrpcServerMetrics(registry)
@@ -85,30 +84,37 @@ class CallTable:
         self.throttle: Throttle | None = None
         #: The full names of the services that were added.
         self.services: list[str] = []
-        self._server = server
+        self._servers = [(server, callers or Callers())]
         self._wrappers: dict[str, _Wrapper] = {}
+
+    def add_server(self, server: grpc.aio.Server, callers: Callers) -> None:
+        """Serve the table on another server too. Call this before ``add``."""
+        assert not self.services
+        self._servers.append((server, callers))
 
     def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
         """Serve the rows of a service with this servicer."""
-        handlers = {}
-        for name, row in service.rows.items():
-            wrapper = _Wrapper(self, service, row, servicer, counters)
-            self._wrappers[service.path(name)] = wrapper
-            handlers[name] = wrapper.method_handler()
-        self._server.add_generic_rpc_handlers(
-            (grpc.method_handlers_generic_handler(service.name, handlers),)
-        )
-        self._server.add_registered_method_handlers(service.name, handlers)
+        wrappers = {
+            name: _Wrapper(self, service, row, servicer, counters)
+            for name, row in service.rows.items()
+        }
+        self._wrappers |= {service.path(name): wrapper for name, wrapper in wrappers.items()}
+        for server, callers in self._servers:
+            handlers = {name: one.method_handler(callers) for name, one in wrappers.items()}
+            server.add_generic_rpc_handlers(
+                (grpc.method_handlers_generic_handler(service.name, handlers),)
+            )
+            server.add_registered_method_handlers(service.name, handlers)
         self.services.append(service.name)
 
     def is_open(self, path: str) -> bool:
         """Return True if the method exists, and needs no login."""
         return path in self._wrappers and self._wrappers[path].is_open
 
-    async def logs_in(self, path: str, context: Context) -> bool:
+    async def logs_in(self, callers: Callers, path: str, context: Context) -> bool:
         """Return True if a call comes from a node, or logs its client in. Only its metadata is
         needed. Raises ServiceError, and counts the call as failed, if its login fails."""
-        caller = self.callers.identify(context)
+        caller = callers.identify(context)
         if caller.from_node:
             return True
         return path in self._wrappers and await self._wrappers[path].logs_in(caller, context)
@@ -139,10 +145,10 @@ class _Wrapper:
         self._has_forwarded_field = "forwarded" in method.input_type.fields_by_name
         self._response_type: Any = message_factory.GetMessageClass(method.output_type)
 
-    def method_handler(self) -> grpc.RpcMethodHandler[Any, Any]:
+    def method_handler(self, callers: Callers) -> grpc.RpcMethodHandler[Any, Any]:
         _, create = _KINDS[self._reads_stream, self._writes_stream]
         handler: grpc.RpcMethodHandler[Any, Any] = create(
-            self._serve,
+            partial(self._serve, callers),
             request_deserializer=self._read if self._reads_stream else None,
             response_serializer=self._serialize if self._writes_stream else None,
         )
@@ -177,23 +183,19 @@ class _Wrapper:
         self._metrics.sent += 1
         return response if type(response) is bytes else response.SerializeToString()
 
-    async def _serve(self, data: Any, context: Context) -> bytes | None:
+    async def _serve(self, callers: Callers, data: Any, context: Context) -> bytes | None:
         """Serve one call. If the method has a single request, ``data`` is its bytes, or the error
         with which the conversion of a Connect request failed."""
         metrics, peer, begin_s = self._metrics, context.peer(), time.perf_counter()
         metrics.call_started(peer)
         completed, admitted, forwarded = False, False, False
         try:
-            caller = self._table.callers.identify(context)
+            caller = callers.identify(context)
             forwarded = caller.forwarded
             if not self._reads_stream:
                 metrics.received += 1
             if self._nodes_only and not caller.from_node:
-                raise ServiceError(
-                    Reason.PERMISSION_DENIED,
-                    "only nodes of this cluster may call this method, and the caller has no "
-                    "node certificate and does not know the secret in cluster.secret.file",
-                )
+                raise _not_a_node(caller)
             admitted = True
             response = await self._run(data, context, caller)
             encoded = None if self._writes_stream else self._checked(response)
@@ -307,6 +309,15 @@ class _Wrapper:
                 "sent: request less data per call",
             )
         return data
+
+
+def _not_a_node(caller: Caller) -> ServiceError:
+    why = "the caller has no node certificate and does not know the secret in cluster.secret.file"
+    if caller.listener.name:
+        why = f"they must use the first entry of listeners, not {caller.listener.name}"
+    return ServiceError(
+        Reason.PERMISSION_DENIED, f"only nodes of this cluster may call this method, and {why}"
+    )
 
 
 def _forwarded_without_client(caller: Caller) -> Caller:

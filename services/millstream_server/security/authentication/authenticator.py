@@ -64,8 +64,8 @@ class Authenticator:
 
     def is_private(self, caller: Caller) -> bool:
         """Return True if secrets may be sent over the caller's connection."""
-        config = self._config
-        return config.has_tls or config.plaintext_credentials_allowed or is_loopback(caller.host)
+        policy = caller.listener
+        return policy.has_tls or policy.plaintext_credentials_allowed or is_loopback(caller.host)
 
     async def log_in(self, caller: Caller, authorization: str | None) -> Login | None:
         """Verify an ``Authorization`` header. Without one, the caller's certificate applies.
@@ -88,7 +88,7 @@ class Authenticator:
             raise self.failure(caller, "certificate", "", caller.certificate_problem)
         if caller.principal:
             return Login(caller.principal, "certificate")
-        if self._config.authentication_mode == "required":
+        if caller.listener.authentication_mode == "required":
             raise self.failure(caller, "none", "", _NO_CREDENTIALS)
         return None
 

@@ -69,7 +69,7 @@ class Guard:
 
     async def admit(self, caller: Caller, row: Row, context: Context) -> Caller:
         """See ``Gate``. A node has already authenticated the client of a call that it forwards."""
-        if self.config.authentication_mode == "off" or not row.needs_login:
+        if caller.listener.authentication_mode == "off" or not row.needs_login:
             return caller
         if not caller.forwarded:
             header = dict(context.invocation_metadata() or ()).get("authorization")

@@ -60,7 +60,7 @@ class SecurityServicer:
             method=login.method if login else "certificate" if caller.principal else "none",
             super_user=self._guard.authorizer.is_super_user(principal),
             expires_at_ms=login.expires_at_ms if login else 0,
-            authentication_mode=config.authentication_mode,
+            authentication_mode=caller.listener.authentication_mode,
             authorization_mode=config.authorization_mode,
         )
 

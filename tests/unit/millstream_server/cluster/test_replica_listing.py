@@ -85,8 +85,8 @@ def test_reassignments_are_listed_by_name_page_by_page() -> None:
 def test_a_node_shows_that_it_is_decommissioned() -> None:
     mark = command_pb.ChangeDecommissioning(node_id=1, decommissioning=True)
     image = images.after(cluster(), images.command(change_decommissioning=mark))
-    assert node_message(image.nodes[1]).decommissioning
-    assert not node_message(image.nodes[2]).decommissioning
+    assert node_message(image.nodes[1], "").decommissioning
+    assert not node_message(image.nodes[2], "").decommissioning
 
 
 @pytest.mark.parametrize(("page_size", "bytes_max"), [(3, 1 << 20), (0, 300), (0, 1)])

@@ -113,7 +113,7 @@ def test_variables_that_resemble_no_key_are_ignored_and_reported() -> None:
         ({"admin.listener": "0.0.0.0:9644"}, "is always plaintext"),
         ({**TLS, "admin.listener": "0.0.0.0:9644"}, "is always plaintext"),
         ({"kafka.listener": "0.0.0.0:9093"}, "kafka.listener 0.0.0.0:9093 is not a loopback"),
-        ({"kafka.advertised.listener": "PLAINTEXT://h:9093"}, "host:port"),
+        ({"kafka.advertised.listener": "PLAINTEXT://h"}, "host:port"),
         ({"tls.key.file": "/key"}, "set all of"),
         ({**TLS, "tls.ca.file": ""}, "set all of"),
         ({"listeners": "nonsense"}, "host:port"),

@@ -53,7 +53,7 @@ class Port:
         self.registry = CollectorRegistry()
         certificate, key = self.authority.issue("one", node_name(CLUSTER, 1), *LOOPBACK)
         files = TlsFiles(str(certificate), str(key), str(self.authority.ca))
-        tls = RenewedTls(files, CLUSTER, 1, host="localhost", registry=CollectorRegistry())
+        tls = RenewedTls(files, CLUSTER, 1, host="localhost")
         self.server = GrpcServer(
             "127.0.0.1:0",
             self.registry,

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from millstream_server.runtime.network.channels import OPTIONS
 from millstream_server.runtime.network.tls import TlsFiles
-from millstream_server.runtime.network.tls_renewal import RenewedTls
+from millstream_server.runtime.network.tls_renewal import RenewedTls, report_expiry
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.waiting import until
@@ -32,9 +32,8 @@ class Node:
         self.write(*self.issue(30))
         self.registry = CollectorRegistry()
         files = TlsFiles(str(self.certificate), str(self.key), str(self.ca), optional)
-        self.tls = RenewedTls(
-            files, CLUSTER, NODE, host="127.0.0.1", registry=self.registry, period_s=0.01
-        )
+        self.tls = RenewedTls(files, CLUSTER, NODE, host="127.0.0.1", period_s=0.01)
+        report_expiry(self.registry, [self.tls])
         credentials = self.tls.server_context
         self.server = GrpcServer(
             "127.0.0.1:0", CollectorRegistry(), reflection=False, tls=credentials

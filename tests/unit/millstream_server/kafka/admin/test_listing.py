@@ -18,7 +18,7 @@ def two_brokers():
 
 
 def test_a_snapshot_keeps_the_addresses():
-    (node,) = listed_nodes(decode_image(encode_image(two_brokers().image)))
+    (node,) = listed_nodes(decode_image(encode_image(two_brokers().image)), "")
     assert (node.node_id, node.kafka_host, node.kafka_port) == (2, "two", 9095)
 
 

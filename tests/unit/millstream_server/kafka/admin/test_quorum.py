@@ -4,19 +4,24 @@ import pytest
 
 from millstream import Admin
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.image import EMPTY_IMAGE
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.quorum import describe_quorum
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
+from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
 
 TOPIC = "__cluster_metadata"
 REQUEST = describe.DescribeQuorumRequest([describe.TopicData(TOPIC, [describe.PartitionData(0)])])
+CALL = Call(2, "test", Caller("", ""))
 
 
 class Plane:
     def __init__(self, quorum):
         self._quorum = quorum
+        self.image = EMPTY_IMAGE
 
     async def describe_quorum(self):
         if self._quorum is None:
@@ -49,7 +54,7 @@ async def test_voters_have_their_addresses_and_log_end_offsets():
     quorum = public.DescribeQuorumResponse(leader_id=1, term=3, commit_index=8)
     quorum.nodes.add(node_id=1, address="[::1]:50000", last_index=9)
     quorum.nodes.add(node_id=2, address="other:9092")
-    response = await describe_quorum(Plane(quorum), REQUEST, None)
+    response = await describe_quorum(Plane(quorum), REQUEST, CALL)
     (found,) = response.topics[0].partitions
     assert (found.high_watermark, [one.log_end_offset for one in found.current_voters]) == (
         9,
@@ -60,7 +65,7 @@ async def test_voters_have_their_addresses_and_log_end_offsets():
 
 
 async def test_a_quorum_without_a_leader_or_out_of_reach_is_a_retriable_error():
-    leaderless = await describe_quorum(Plane(public.DescribeQuorumResponse(term=3)), REQUEST, None)
+    leaderless = await describe_quorum(Plane(public.DescribeQuorumResponse(term=3)), REQUEST, CALL)
     assert leaderless.topics[0].partitions[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    unreachable = await describe_quorum(Plane(None), REQUEST, None)
+    unreachable = await describe_quorum(Plane(None), REQUEST, CALL)
     assert unreachable.error_code == ErrorCode.REQUEST_TIMED_OUT

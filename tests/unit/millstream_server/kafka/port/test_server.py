@@ -259,7 +259,7 @@ async def test_with_tls_requests_that_arrived_are_served_after_their_client_left
     for _ in range(1_000):
         await until(lambda: port.exchanges)
         port.exchanges.pop().answer(None)
-    await until(lambda: not next(port.server.collect()).samples[0].value)
+    await until(lambda: not port.server.connection_count)
     assert not port.reasons
 
 

@@ -24,6 +24,7 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.strangers import STALLED
+from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.web.console import Console
@@ -65,7 +66,7 @@ class Port:
         self.refused = []
         front = WebFront(["https://app.example"], self._note, self._note, console=console)
         self.server = Server(on_refused=self._note, web=front)
-        self.server.require_login(partial(screen, CallTable(self.server)))
+        self.server.require_login(partial(screen, CallTable(self.server), Callers()))
         self.number = self.server.add_insecure_port("127.0.0.1:0")
 
     def _note(self, peer, reason):

@@ -1,0 +1,54 @@
+"""The addresses that a client receives, which depend on its listener. This module does no I/O.
+
+A client never receives an address of another listener, not even for a node that lacks its own.
+"""
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.image import Image, NodeState
+from millstream_metadata.metadata_version import LISTENERS_VERSION
+from millstream_server.runtime.network.addresses import join_address
+
+
+def grpc_address(node: NodeState, listener: str) -> tuple[str, int]:
+    """Return the host and port of a node for the clients of a listener."""
+    found = node.listener(listener)
+    return (
+        (found.host, found.port)
+        if found.host or not listener
+        else no_address(node.node_id, listener)
+    )
+
+
+def no_address(node_id: int, listener: str) -> tuple[str, int]:
+    """Return the host and port of a node that lacks a named listener.
+
+    Released SDKs have no way to learn that an address is missing, so the host explains the problem
+    in their error messages. No such name resolves (RFC 6761), and no connection to port 0 succeeds.
+    """
+    return f"node-{node_id}.has-no-listener.{listener.lower().replace('_', '-')}.invalid", 0
+
+
+def quorum_for(
+    quorum: public.DescribeQuorumResponse, image: Image, listener: str
+) -> public.DescribeQuorumResponse:
+    """Return the description of the quorum for the clients of a listener."""
+    if not listener:
+        return quorum
+    shown = public.DescribeQuorumResponse()
+    shown.CopyFrom(quorum)
+    for voter in shown.nodes:
+        node = image.node(voter.node_id)
+        address = grpc_address(node, listener) if node else no_address(voter.node_id, listener)
+        voter.address = join_address(*address)
+    return shown
+
+
+def version_problem(image: Image, listener: str) -> str:
+    """Return why the image cannot hold any address of a listener yet, or the empty string."""
+    if not listener or image.metadata_version >= LISTENERS_VERSION:
+        return ""
+    return (
+        f"the listener {listener} needs metadata version {LISTENERS_VERSION}, but the cluster is "
+        f"at version {image.metadata_version}: upgrade and start all nodes, and remove "
+        "metadata.version.max"
+    )
