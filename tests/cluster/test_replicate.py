@@ -133,14 +133,11 @@ def test_the_topics_of_a_single_node_become_as_durable_as_new_ones(
 
 
 def test_the_command_survives_an_interruption_and_names_a_broker_that_is_down(grown: Grown) -> None:
-    def stop_broker() -> None:
-        grown.nodes[3].stop()
-        wait_until(lambda: grown.admin.describe_brokers()[2].node.fenced, "broker 3 is fenced")
-
     with Producer(bootstrap_servers=grown.bootstrap_servers) as producer:
         for _ in range(40):
             producer.send(TOPIC, os.urandom(200_000), partition=0)
-    stop_broker()
+    grown.nodes[3].stop()
+    wait_until(lambda: grown.admin.describe_brokers()[2].node.fenced, "broker 3 is fenced")
     code, _, err = grown.run("replicate")
     assert (code, "cannot get 3 replicas, because broker 3 is down" in err) == (1, True), err
     assert not grown.moving()
@@ -158,12 +155,7 @@ def test_the_command_survives_an_interruption_and_names_a_broker_that_is_down(gr
     assert process.returncode == 130
     assert grown.moving()
 
-    stop_broker()
-    process = grown.start("replicate", "--timeout", "10s")
-    _, err = process.communicate()
-    assert "cannot finish replicating, because broker 3 is down" in err
     grown.admin.alter_partition_reassignments({}, throttle_bytes_per_s=0)
-    grown.nodes[3].start()
     code, _, err = grown.run("replicate")
     assert (code, grown.moving()) == (0, 0), err
     for one in grown.partitions().values():

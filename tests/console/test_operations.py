@@ -191,6 +191,17 @@ def test_a_group_with_markup_in_its_id_is_shown_as_text_and_can_be_deleted(page,
     assert name not in [group.group_id for group in admin.list_groups()]
 
 
+def test_the_health_names_the_command_for_a_topic_with_too_few_replicas(page, admin):
+    admin.create_topics([NewTopic("single", 1, 1)])
+    try:
+        visit(page, "cluster")
+        health = page.get_by_role("region", name="Health")
+        expect(health).to_contain_text("1 topic has fewer than 3 replicas (single)")
+        expect(health.locator("code")).to_have_text("millstream cluster replicate")
+    finally:
+        admin.delete_topics(["single"])
+
+
 def test_a_stopped_broker_is_named_by_the_health_and_the_partition_picture(page, cluster, admin):
     admin.create_topics([NewTopic("replicated", 3)])
     visit(page, "cluster")

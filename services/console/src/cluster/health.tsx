@@ -30,6 +30,13 @@ export function UnknownHealth({ reason }: { reason: string }) {
   );
 }
 
+/** A finding, with the commands that it names between backticks as code. */
+function withCode(text: string) {
+  return text
+    .split(/(`[^`]+`)/)
+    .map((part) => (part.startsWith("`") ? <code key={part}>{part.slice(1, -1)}</code> : part));
+}
+
 export function Health({ health }: { health: DescribeHealthResponse }) {
   const tone = healthTone(health.status);
   const Icon = ICONS[tone];
@@ -41,9 +48,9 @@ export function Health({ health }: { health: DescribeHealthResponse }) {
     <section className={`health ${tone}`} aria-label="Health">
       <Icon aria-hidden />
       <div role="status">
-        <h2>{first.join(" ") || "The cluster is healthy."}</h2>
+        <h2>{withCode(first.join(" ") || "The cluster is healthy.")}</h2>
         {others.map((text) => (
-          <p key={text}>{text}</p>
+          <p key={text}>{withCode(text)}</p>
         ))}
         {!first.length && (
           <p>

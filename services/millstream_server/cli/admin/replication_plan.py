@@ -28,6 +28,17 @@ class ReplicationPlan:
     blocked: frozenset[PartitionId]
     obstacle: str
 
+    def followed_by(self, later: "ReplicationPlan", started: _Replicas) -> "ReplicationPlan":
+        """Return this plan with the reassignments that were started from a later plan."""
+        return ReplicationPlan(
+            self.factor,
+            {**self.targets, **started},
+            {**later.running, **self.running},
+            {**later.before, **self.before},
+            later.blocked,
+            later.obstacle,
+        )
+
     def document(self) -> dict[str, Any]:
         """Return the plan as a machine-readable document."""
         raised = sorted({**self.running, **self.targets}.items())

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
@@ -26,8 +27,8 @@ _COLUMNS = (
     Column("replicas before", "factorBefore", right=True),
     Column("replicas after", "factorAfter", right=True),
 )
-# Each call has its own timeout, and looks up every topic that it names.
-_PARTITIONS_PER_CALL = 200
+# Brokers that create thousands of logs at once delay the writes to those that are already in sync.
+_MOVING_MAX = 200
 _WAIT_PERIOD_S = 0.5
 _REPORT_PERIOD_S = 10.0
 
@@ -51,19 +52,23 @@ def replicate(
     Every partition keeps its replicas and gets more, chosen by rack and load. No topic loses
     replicas. The command waits until the new replicas are in the ISR, however long that takes, and
     then moves all leaderships to the preferred leaders, which it has spread over the brokers.
-    Clients can keep running. If you interrupt the command, the reassignments continue, and you can
-    run it again.
+    Clients can keep running. If you interrupt the command, run it again to continue.
     """
     output = invocation.output
     with invocation.admin() as admin:
         if principal := gateway.restricted_principal(admin):
             output.note(f"only the topics that {principal} may describe are replicated")
-        plan = _start(invocation, admin, factor, throttle)
+        plan = _plan(admin, factor)
+        if plan.targets:
+            verb = "would raise" if invocation.dry_run else "raising"
+            output.note(f"{verb} {_partitions(plan.targets)} to {plan.factor} replicas")
+        if throttle is not None:
+            gateway.reassign(admin, {}, throttle, validate_only=invocation.dry_run)
         if not invocation.dry_run:
             try:
-                _wait(invocation, admin, {*plan.targets, *plan.running})
+                plan = _carry_out(invocation, admin, plan)
             except KeyboardInterrupt:
-                output.note("the reassignments continue; run the command again to wait for them")
+                output.note("the reassignments that have started continue; run the command again")
                 raise
             _check_complete(admin, plan)
             gateway.elect_leaders(admin, "preferred", None)
@@ -82,61 +87,67 @@ def replicate(
         )
 
 
-def _start(
-    invocation: Invocation, admin: Any, factor: int | None, throttle: int | None
-) -> ReplicationPlan:
-    """Plan the reassignments and start them. A dry run only validates them."""
-    from millstream import UnknownTopicError
-
-    while True:
-        brokers = gateway.describe_brokers(admin)
-        plan = plan_replication(
-            gateway.target_replicas(admin),
-            gateway.reassignments(admin, ())["reassignments"],
-            brokers,
-            _unavailable(admin, brokers),
-            factor,
-        )
-        targets = list(plan.targets.items())
-        if targets:
-            verb = "would raise" if invocation.dry_run else "raising"
-            invocation.output.note(f"{verb} {_partitions(targets)} to {plan.factor} replicas")
-        try:
-            if throttle is not None:
-                gateway.reassign(admin, {}, throttle, validate_only=invocation.dry_run)
-            for start in range(0, len(targets), _PARTITIONS_PER_CALL):
-                batch = dict(targets[start : start + _PARTITIONS_PER_CALL])
-                gateway.reassign(admin, batch, None, validate_only=invocation.dry_run)
-        except UnknownTopicError:
-            invocation.output.note("a topic was deleted meanwhile; planning again")
-        else:
-            return plan
+def _plan(admin: Any, factor: int | None) -> ReplicationPlan:
+    brokers = gateway.describe_brokers(admin)
+    return plan_replication(
+        gateway.target_replicas(admin),
+        gateway.reassignments(admin, ())["reassignments"],
+        brokers,
+        _unavailable(admin, brokers),
+        factor,
+    )
 
 
-def _wait(invocation: Invocation, admin: Any, wanted: set[PartitionId]) -> None:
-    """Wait until the reassignments of these partitions have ended. Raises CommandError if the
-    remaining ones have all been waiting for unavailable brokers for the whole timeout."""
-    output, total = invocation.output, len(wanted)
+def _carry_out(invocation: Invocation, admin: Any, plan: ReplicationPlan) -> ReplicationPlan:
+    """Start the reassignments in batches, wait until they have ended, and return what was done.
+
+    Raises CommandError if the remaining ones have all been waiting for unavailable brokers for the
+    whole timeout.
+    """
+    output, total = invocation.output, len({*plan.targets, *plan.running})
+    done, has_more = replace(plan, targets={}), bool(plan.targets)
     reported_s = unblocked_s = time.monotonic()
     with output.progress("Replicating", total, "partitions") as progress:
-        while left := _moving(admin, wanted):
-            progress.set(total - len(left))
+        while True:
+            started = {*done.targets, *done.running}
+            left = _moving(admin, started)
+            if not left and not has_more:
+                return done
+            progress.set(len(started) - len(left))
             unavailable = _unavailable(admin, gateway.describe_brokers(admin))
             obstacle = obstacles(left.values(), unavailable)
+            active = sum(unavailable.keys().isdisjoint(ids) for ids in left.values())
             now_s = time.monotonic()
-            if any(unavailable.keys().isdisjoint(ids) for ids in left.values()):
+            if active or has_more:
                 unblocked_s = now_s
             elif now_s - unblocked_s >= invocation.timeout_s:
                 raise CommandError(
-                    f"{_partitions(left)} cannot finish replicating, because {obstacle}; the "
-                    "reassignments continue when the broker is restored, and you can then run the "
-                    "command again"
+                    f"{_partitions(left)} cannot finish replicating, because {obstacle}; restore "
+                    "the broker, and run the command again"
                 )
             if now_s - reported_s >= _REPORT_PERIOD_S and (obstacle or not progress.is_shown):
                 reported_s = now_s
-                done = f"{total - len(left)} of {total} partitions are replicated"
-                output.note(f"{done}; {obstacle}" if obstacle else done)
+                state = f"{len(started) - len(left)} of {total} partitions are replicated"
+                output.note(f"{state}; {obstacle}" if obstacle else state)
+            if has_more and active <= _MOVING_MAX // 2:
+                done, has_more = _start_batch(admin, done, _MOVING_MAX - active)
             time.sleep(_WAIT_PERIOD_S)
+
+
+def _start_batch(admin: Any, done: ReplicationPlan, count: int) -> tuple[ReplicationPlan, bool]:
+    """Start up to ``count`` more reassignments. Returns ``done`` with them, and whether there are
+    more. Each batch is planned anew, because the cluster may have changed for hours."""
+    from millstream import UnknownTopicError
+
+    plan = _plan(admin, done.factor)
+    # A partition that was started and still needs replicas was cancelled by an operator.
+    waiting = [(place, ids) for place, ids in plan.targets.items() if place not in done.targets]
+    batch = dict(waiting[:count])
+    try:
+        gateway.reassign(admin, batch, None, validate_only=False)
+    except UnknownTopicError:  # The next plan lacks the deleted topic.
+        return done.followed_by(_plan(admin, done.factor), {}), True
+    return done.followed_by(plan, batch), len(waiting) > count
 
 
 def _moving(admin: Any, wanted: set[PartitionId]) -> dict[PartitionId, list[int]]:

@@ -46,6 +46,12 @@ def test_partitions_spread_over_the_replicas_of_a_rack() -> None:
     assert [one.node_id for one in sources if one is not None] == [2, 3, 2, 3]
 
 
+@pytest.mark.parametrize(("rack", "node_id"), [("a", 1), ("b", 3), ("b/1", 3), ("b/2", 1)])
+def test_a_client_in_a_zone_reads_from_any_host_of_that_zone(rack: str, node_id: int) -> None:
+    nodes = {1: node(1, "a/1"), 2: node(2, "bb/1"), 3: node(3, "b/1")}
+    assert choose_source(partition(), nodes, rack, None) == Source(node_id, 7)
+
+
 def test_only_replicas_are_read() -> None:
     assert choose_source(partition(0, 1, 1, 3), NODES, "b", None) == Source(3, 7)
     assert choose_source(partition(0, 1, 1), NODES, "b", None) == Source(1, 7)

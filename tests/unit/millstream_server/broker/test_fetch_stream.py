@@ -392,7 +392,7 @@ async def test_the_leader_names_an_in_sync_replica_in_the_rack_of_the_client(
     broker: BrokerNode, metadata: FakeMetadata, rack: str, nearest: int | None
 ) -> None:
     topic_id = await broker.lead("logs")
-    for node_id, its_rack in ((1, "a"), (2, "b"), (3, "c")):
+    for node_id, its_rack in ((1, "a/1"), (2, "b/1"), (3, "c")):
         if node_id != 1:
             metadata.register(node_id, 1)
         metadata.change_node(node_id, rack=its_rack)

@@ -96,3 +96,11 @@ def test_the_worst_finding_is_the_summary():
 
 def test_a_cluster_that_does_not_answer_is_critical():
     assert unreachable("nobody there").nagios_line() == "MILLSTREAM CRITICAL - nobody there | "
+
+
+def test_too_few_replicas_are_a_warning_that_leaves_the_cluster_healthy():
+    verdict = assess(cluster(*GOOD["nodes"], node(4, "broker")), [topic()], QUORUM)
+    assert verdict.nagios_line().startswith("MILLSTREAM WARNING - 1 topic has fewer than 2")
+    assert verdict.is_healthy
+    down = cluster(*GOOD["nodes"], node(4, "broker", fenced=True))
+    assert not assess(down, [topic()], QUORUM).is_healthy

@@ -60,3 +60,57 @@ def test_hidden_topics_are_counted_but_not_named():
     facts = HEALTHY._replace(partitions=partitions)
     assert texts(facts, may_name="open".__eq__) == ["2 partitions are under-replicated (open:0, …)"]
     assert texts(facts, may_name=lambda name: False) == ["2 partitions are under-replicated"]
+
+
+def layout(racks, partitions=(), host="127.0.0.1"):
+    """Brokers with these racks and ids from 1, and partitions as pairs of topic and replicas."""
+    return HEALTHY._replace(
+        nodes=[NodeFacts(one, ALL_ROLES, False, host, rack) for one, rack in enumerate(racks, 1)],
+        partitions=[
+            PartitionFacts(topic, number, True, len(ids), len(ids), False, ids)
+            for number, (topic, ids) in enumerate(partitions)
+        ],
+    )
+
+
+def test_topics_with_fewer_replicas_than_possible_get_an_advisory_warning():
+    facts = layout([""] * 4, [("a", (1,)), ("a", (2,)), ("b", (1, 2)), ("c", (1, 2, 3))])
+    [finding] = find_problems(facts)
+    advice = ": run `millstream cluster replicate`"
+    assert finding.text == f"2 topics have fewer than 3 replicas (a, b){advice}"
+    assert finding.advisory
+    assert texts(facts, may_name="b".__eq__) == [
+        f"2 topics have fewer than 3 replicas (b, …){advice}"
+    ]
+
+
+def test_a_decommissioned_broker_is_not_counted_as_a_place_for_replicas():
+    facts = layout(["", ""], [("a", (1,))])
+    assert len(texts(facts)) == 1
+    first, second = facts.nodes
+    assert texts(facts._replace(nodes=[first, second._replace(decommissioning=True)])) == []
+
+
+def test_replicas_in_one_rack_get_a_warning_only_if_they_could_be_spread():
+    assert texts(layout("aab", [("logs", (1, 2, 3))])) == []
+    assert texts(layout("aabc", [("logs", (1, 2, 3)), ("logs", (1, 3, 4))])) == [
+        "1 partition is spread unevenly over racks (logs:0): "
+        "run `millstream partition reassign --balance`"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("host", "racks", "warns"),
+    [
+        ("big.example.org", ["", ""], True),
+        ("192.0.2.1", ["big", ""], True),
+        ("big.example.org", ["big", "big"], False),
+        ("big.example.org", [""], False),
+        ("127.0.0.2", ["", ""], False),
+        ("::1", ["", ""], False),
+        ("localhost", ["", ""], False),
+    ],
+)
+def test_brokers_that_share_a_real_host_need_racks(host, racks, warns):
+    starts = [text.partition(",")[0] for text in texts(layout(racks, host=host))]
+    assert starts == ([f"brokers 1 and 2 share the host {host}"] if warns else [])
