@@ -1,6 +1,6 @@
 """Decides when the metadata version is raised, and which commands may be proposed until then.
 
-The *members* of a cluster are all configured voters and all registered nodes, including those that
+The *members* of a cluster are all voters, learners and registered nodes, including those that
 are down or fenced. A member's report counts only while its connection to the active controller is
 open, because a node that has stopped may return with an older release. Reports are never stored, so
 they add nothing to the log or to snapshots that an older node would drop.

@@ -21,6 +21,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
+from millstream_raft.membership.members import Membership
 
 #: Maximum size of a proposed entry, in bytes. It is far below the size at which PySyncObj would
 #: send an entry as a pickle.
@@ -86,7 +87,7 @@ class CommitListener(Protocol):
 
 
 class VoterStatus(Struct, frozen=True):
-    """Another voter as this node sees it."""
+    """Another voter or learner as this node sees it."""
 
     node_id: int
     #: True while messages can be sent to it.
@@ -130,6 +131,8 @@ class ConsensusStatus(Struct, frozen=True):
     non_voting_until: int
     #: The other voters from which this node has received no message since it was formatted.
     unseen: frozenset[int] = frozenset()
+    #: The other learners by node id.
+    learners: Mapping[int, VoterStatus] = {}
 
 
 LeadershipCallback = Callable[[bool, int], None]
@@ -157,9 +160,21 @@ class Consensus(Protocol):
         """The current term, which never decreases."""
 
     @property
+    def membership(self) -> Membership:
+        """The newest membership in this node's log, with the addresses that this node uses."""
+
+    @property
+    def committed_membership(self) -> Membership:
+        """Like ``membership``, but the newest one that this node knows to be committed."""
+
+    @property
+    def initial_voter_ids(self) -> frozenset[int]:
+        """The voters with which the quorum was formed."""
+
+    @property
     def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
-        """The metadata versions that the other voters reported, by node id. It has only the voters
-        that are connected now."""
+        """The metadata versions that the other members reported, by node id. It has only the
+        members that are connected now."""
 
     def on_leadership(self, callback: LeadershipCallback) -> None:
         """Call ``callback(is_leader, term)`` on the event loop at every change of ``is_leader``,
@@ -187,6 +202,14 @@ class Consensus(Protocol):
 
         A voter of release 0.2.0 or older skips an entry that it does not understand. If the entry
         is ``marked``, that voter exits instead."""
+
+    async def change_membership(self, wanted: Membership, timeout_ms: int) -> None:
+        """Commit a membership that differs from ``membership`` by at most one voter, has this node
+        as a voter, and has the index of the membership that it replaces. Raises NotProposed or
+        OutcomeUnknown."""
+
+    def step_down(self) -> None:
+        """Ask another voter to become the leader, and continue as a follower."""
 
     async def barrier(self, timeout_ms: int) -> int:
         """Prove leadership with a round trip to a majority that begins after the call, and return

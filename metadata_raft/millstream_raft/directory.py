@@ -33,6 +33,7 @@ from millstream_raft.directory_errors import (
 from millstream_raft.disk_recovery import RecoveryPoint
 from millstream_raft.interfaces import Files
 from millstream_raft.journal_format import encode_file
+from millstream_raft.membership.members import Membership, membership_from, membership_message
 from millstream_raft.raft_messages import FIRST_ENTRY
 from millstream_raft.vote import Promises
 
@@ -41,11 +42,14 @@ MAGIC = b"MSRIDEN\0"
 
 
 class RaftIdentity(Struct, frozen=True):
-    """The node that a folder belongs to. The voters of a cluster never change."""
+    """The node and the quorum that a folder belongs to."""
 
     cluster_id: str
     node_id: int
+    #: The voters with which the quorum was formed.
     voter_ids: frozenset[int]
+    #: The committed membership at the time of formatting, unless that was the initial one.
+    membership: Membership | None = None
 
 
 class PeerLog(Struct, frozen=True):
@@ -74,6 +78,8 @@ def format_node(
                 f"node {peer.node_id} already has a log of cluster {peer.cluster_id}, so this is "
                 f"not a new cluster. If this node lost its disk: {REPLACE_DISK}"
             )
+    if node_id not in voters:
+        raise ValueError(f"node {node_id} is not among the voters")
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
     _make_folder(path, identity, Promises(unseen=_others(identity)), files)
 
@@ -89,11 +95,11 @@ def format_late_voter(
     """Create the folder of a voter that starts for the first time when the others already have a
     log. Like a voter with a replaced disk, it is non-voting at first; see ``late_voter``. The
     folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
-    identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
+    identity = RaftIdentity(cluster_id, node_id, frozenset(voters), point.membership)
     _make_folder(path, identity, replace(_non_voting(point), unseen=_others(identity)), files)
 
 
-def format_replacement(
+def format_non_voting(
     path: str,
     cluster_id: str,
     node_id: int,
@@ -101,12 +107,13 @@ def format_replacement(
     files: Files,
     point: RecoveryPoint,
 ) -> None:
-    """Create the folder of a voter that lost its disk. The log is empty, and the voter is
-    non-voting until the log has every entry that it may have acknowledged; see ``disk_recovery``.
-    The folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
-    _make_folder(
-        path, RaftIdentity(cluster_id, node_id, frozenset(voters)), _non_voting(point), files
-    )
+    """Create the folder of a voter that lost its disk (``disk_recovery``), or of a node that will
+    be added to the quorum (``membership.joining``). ``voters`` are the initial voters. The log is
+    empty, and the node is non-voting until the log has every entry that its id may have
+    acknowledged. The folder is durable on return. Raises AlreadyFormatted, ValueError or
+    OSError."""
+    identity = RaftIdentity(cluster_id, node_id, frozenset(voters), point.membership)
+    _make_folder(path, identity, _non_voting(point), files)
 
 
 def _non_voting(point: RecoveryPoint) -> Promises:
@@ -152,35 +159,30 @@ def read_identity(path: str, files: Files) -> RaftIdentity:
     content = decode_checked(MAGIC, read_from_disk(files, name), name)
     try:
         message = storage.RaftIdentityFile.FromString(content)
-    except DecodeError as error:
+        membership = membership_from(message.membership) if message.HasField("membership") else None
+    except (DecodeError, ValueError) as error:
         raise DirectoryDamaged(f"{name} cannot be parsed") from error
-    return RaftIdentity(message.cluster_id, message.node_id, frozenset(message.voter_ids))
+    return RaftIdentity(
+        message.cluster_id, message.node_id, frozenset(message.voter_ids), membership
+    )
 
 
-def check_directory(path: str, expected: RaftIdentity, files: Files) -> None:
-    """Raise ForeignDirectory if the folder belongs to another node, and the errors of
-    ``read_identity``."""
+def check_directory(path: str, cluster_id: str, node_id: int, files: Files) -> RaftIdentity:
+    """Return the folder's identity. Raises ForeignDirectory if the folder belongs to another node,
+    and the errors of ``read_identity``."""
     found = read_identity(path, files)
-    if found.cluster_id != expected.cluster_id:
-        raise ForeignDirectory(
-            f"{path} belongs to cluster {found.cluster_id}, not {expected.cluster_id}"
-        )
-    if found.node_id != expected.node_id:
-        raise ForeignDirectory(f"{path} belongs to node {found.node_id}, not {expected.node_id}")
-    if found.voter_ids != expected.voter_ids:
-        raise ForeignDirectory(
-            f"{path} was formatted for voters {sorted(found.voter_ids)}, but the configuration has "
-            f"{sorted(expected.voter_ids)}: the voters of a cluster cannot change"
-        )
+    if found.cluster_id != cluster_id:
+        raise ForeignDirectory(f"{path} belongs to cluster {found.cluster_id}, not {cluster_id}")
+    if found.node_id != node_id:
+        raise ForeignDirectory(f"{path} belongs to node {found.node_id}, not {node_id}")
+    return found
 
 
 def _check_identity(identity: RaftIdentity) -> None:
     if not identity.cluster_id:
         raise ValueError("the cluster id must not be empty")
-    if any(not 1 <= voter < 1 << 32 for voter in identity.voter_ids):
+    if any(not 1 <= voter < 1 << 32 for voter in identity.voter_ids | {identity.node_id}):
         raise ValueError("node ids must be from 1 to 2^32 - 1")
-    if identity.node_id not in identity.voter_ids:
-        raise ValueError(f"node {identity.node_id} is not among the voters")
 
 
 def _refuse_used_folder(path: str, files: Files) -> None:
@@ -198,6 +200,7 @@ def _encode_identity(identity: RaftIdentity) -> bytes:
         cluster_id=identity.cluster_id,
         node_id=identity.node_id,
         voter_ids=sorted(identity.voter_ids),
+        membership=identity.membership and membership_message(identity.membership),
     )
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 
@@ -209,7 +212,7 @@ __all__ = [
     "check_directory",
     "format_late_voter",
     "format_node",
-    "format_replacement",
+    "format_non_voting",
     "is_formatted",
     "read_identity",
 ]

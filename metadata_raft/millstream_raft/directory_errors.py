@@ -4,7 +4,7 @@ RaftDirectoryError
 ├── NotFormatted      empty, or ``format`` did not finish
 ├── AlreadyFormatted  ``format`` on a folder that is in use
 ├── PeerHasLog        ``format`` while another voter already has a log
-├── ForeignDirectory  belongs to another cluster, node or set of voters
+├── ForeignDirectory  belongs to another cluster or node, or to voters that are not configured
 ├── NewerFormat       written by a later version of Millstream
 └── DirectoryDamaged  durably written data is missing or corrupt
 """
@@ -35,7 +35,7 @@ class PeerHasLog(RaftDirectoryError):
 
 
 class ForeignDirectory(RaftDirectoryError):
-    """The folder belongs to another cluster, another node or another set of voters."""
+    """The folder belongs to another cluster or node, or to voters without a known address."""
 
 
 class NewerFormat(RaftDirectoryError):

@@ -30,6 +30,8 @@ from collections.abc import Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from millstream_raft.membership.members import Membership
+
 
 class NotRecoverable(Exception):
     """The disk must not be replaced now; the message says why."""
@@ -48,6 +50,10 @@ class VoterReport(Struct, frozen=True):
     connected: frozenset[int]
     #: The other voters that have never sent it a message; see ``late_voter``.
     unseen: frozenset[int] = frozenset()
+    #: The newest membership in its log; None from a release that cannot change the members.
+    membership: Membership | None = None
+    #: The voters with which its quorum was formed; empty from such a release.
+    initial_voter_ids: frozenset[int] = frozenset()
 
 
 class RecoveryPoint(Struct, frozen=True):
@@ -60,6 +66,10 @@ class RecoveryPoint(Struct, frozen=True):
     #: The voters that have not run yet, as far as the other voters know. The lost disk cannot have
     #: held a record of them either.
     unseen: frozenset[int] = frozenset()
+    #: The committed membership, unless that is the initial one.
+    membership: Membership | None = None
+    #: The voters with which the quorum was formed; empty if the leader does not report them.
+    initial_voter_ids: frozenset[int] = frozenset()
 
 
 class LostDisk:
@@ -94,7 +104,12 @@ class LostDisk:
                     f"metadata node {voter} has committed only up to index {report.commit_index}, "
                     f"but the leader's log reaches {goal.index}"
                 )
-        return replace(goal, unseen=self._others - seen_voters(self._others, reports))
+        return replace(
+            goal,
+            unseen=self._others - seen_voters(self._others, reports),
+            membership=settled_membership(self._node_id, self._others, reports),
+            initial_voter_ids=reports[leader_id].initial_voter_ids,
+        )
 
     def _agreement(self, reports: Mapping[int, VoterReport]) -> tuple[int, int]:
         """Return the leader and the term on which all other voters agree. Raises NotRecoverable."""
@@ -114,6 +129,25 @@ def seen_voters(others: frozenset[int], reports: Mapping[int, VoterReport]) -> f
     if there are no reports."""
     unseen = [report.unseen for report in reports.values()]
     return others - frozenset.intersection(*unseen) if unseen else others
+
+
+def settled_membership(
+    node_id: int, others: frozenset[int], reports: Mapping[int, VoterReport]
+) -> Membership | None:
+    """Return the membership in all reports, or None if that is the initial one. Raises
+    NotRecoverable unless it is committed, and ``others`` are its voters apart from this node."""
+    first, *rest = (report.membership for report in reports.values())
+    indexes = {one.index if one else 0 for one in (first, *rest)}
+    if indexes == {0}:
+        return None
+    if (
+        first is None
+        or len(indexes) > 1
+        or first.voters.keys() - {node_id} != others
+        or any(report.commit_index < first.index for report in reports.values())
+    ):
+        raise NotRecoverable("the members of the quorum are changing")
+    return first
 
 
 def check_strangers(cluster_id: str, node_id: int, reports: Mapping[int, VoterReport]) -> None:

@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 
 from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.consensus import ENTRY_BYTES_MAX, NotProposed
+from millstream_raft.membership.members import Membership
 
 # Starts a batch that has a marked proposal. No Protobuf message starts with a zero byte, so a voter
 # of release 0.2.0 or older fails to parse the batch, and exits.
@@ -32,9 +33,9 @@ class Stage(Enum):
 
 
 class Proposal:
-    """A proposed entry, or a barrier if ``entry`` is None."""
+    """A proposed entry, a proposed membership, or else a barrier."""
 
-    __slots__ = ("entry", "marked", "stage", "waiter")
+    __slots__ = ("entry", "marked", "membership", "stage", "waiter")
 
     def __init__(
         self,
@@ -42,8 +43,10 @@ class Proposal:
         waiter: "asyncio.Future[tuple[bytes, int]]",
         *,
         marked: bool = False,
+        membership: Membership | None = None,
     ) -> None:
         self.entry = entry
+        self.membership = membership
         #: See ``Consensus.propose``.
         self.marked = marked
         self.stage = Stage.WAITING
@@ -102,13 +105,16 @@ class ProposalQueue:
             return True
 
     def take_batch(self) -> list[Proposal]:
-        """Take the proposals for the next log entry, oldest first."""
+        """Take the proposals for the next log entry, oldest first. A membership needs an entry of
+        its own."""
         batch: list[Proposal] = []
         size = 0
         with self._lock:
             while self._waiting and len(batch) < self._batch_entries_max:
                 following = _size(self._waiting[0])
                 if batch and size + following > self._batch_bytes_max:
+                    break
+                if batch and (batch[0].membership or self._waiting[0].membership):
                     break
                 proposal = self._waiting.popleft()
                 proposal.stage = Stage.UNDER_WAY

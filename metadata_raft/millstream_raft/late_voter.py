@@ -41,6 +41,7 @@ from millstream_raft.disk_recovery import (
     check_strangers,
     common_leader,
     seen_voters,
+    settled_membership,
 )
 
 
@@ -72,4 +73,10 @@ def admission(
         )
     check_strangers(cluster_id, node_id, reports)
     leader_id, term = common_leader(reports)
-    return RecoveryPoint(leader_id, term, reports[leader_id].last_index)
+    return RecoveryPoint(
+        leader_id,
+        term,
+        reports[leader_id].last_index,
+        membership=settled_membership(node_id, others, reports),
+        initial_voter_ids=reports[leader_id].initial_voter_ids,
+    )

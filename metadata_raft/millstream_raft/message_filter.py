@@ -3,7 +3,7 @@ known bugs.
 
 Each rule is a small pure function that returns what to do with an arriving message. ``Rule`` names
 it and gives its reason, and each can be switched off alone. The order of ``_INCOMING`` matters: the
-rules about terms come first, because all later ones assume a message of the receiver's own term.
+rules about terms come early, because all later ones assume a message of the receiver's own term.
 In this file, "the core" is PySyncObj.
 """
 
@@ -18,6 +18,7 @@ from millstream_raft.raft_messages import (
     Envelope,
     InstallSnapshot,
     Message,
+    Position,
     RequestVote,
     TermNotice,
 )
@@ -34,6 +35,9 @@ class NodeView(Struct, frozen=True):
     last_applied: int
     #: Index of the next entry that this node would send to the sender, if it leads.
     next_index: int
+    #: False if the sender is neither a voter nor a learner in this node's newest membership.
+    from_member: bool = True
+    last_entry: Position = Position(1, 0)
 
 
 class Arrival(Struct, frozen=True):
@@ -54,6 +58,22 @@ class Arrival(Struct, frozen=True):
 
 
 ArrivalRule = Callable[[Arrival, NodeView], Arrival]
+
+
+def ignore_former_members(arrival: Arrival, view: NodeView) -> Arrival:
+    """Keep a node that has missed its own removal from raising the term. A sender that is not a
+    member may also be newer than this node's log, so it may still lead, or win this node's vote.
+    This rule cannot be switched off."""
+    if view.from_member:
+        return arrival
+    match arrival.message:
+        case RequestVote(_, index, term):
+            is_useful = (term, index) >= (view.last_entry.term, view.last_entry.index)
+        case AppendReply():  # from a removed node that the leader informs of its removal
+            is_useful = view.next_index > 0 and arrival.sender_term == view.term
+        case _:
+            is_useful = not isinstance(arrival.message, TermNotice)
+    return arrival if is_useful else arrival.dropped()
 
 
 def learn_newer_term(arrival: Arrival, view: NodeView) -> Arrival:
@@ -146,6 +166,7 @@ def ignore_old_snapshot(arrival: Arrival, view: NodeView) -> Arrival:
 
 
 _INCOMING: tuple[tuple[Rule | None, ArrivalRule], ...] = (
+    (None, ignore_former_members),
     (Rule.LEARN_NEWER_TERM, learn_newer_term),
     (None, drop_spent_notice),
     (Rule.ACK_OF_THIS_TERM, ack_of_this_term),

@@ -18,6 +18,7 @@ from collections.abc import Mapping
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.consensus import (
@@ -28,12 +29,15 @@ from millstream_raft.consensus import (
     OutcomeUnknown,
     StateMachine,
 )
-from millstream_raft.directory import RaftIdentity, check_directory
-from millstream_raft.directory_errors import RaftDirectoryError
+from millstream_raft.directory import check_directory
+from millstream_raft.directory_errors import ForeignDirectory, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.group_commit import Proposal, ProposalQueue
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
 from millstream_raft.journal import Journal
+from millstream_raft.links import Links
+from millstream_raft.membership.addresses import AddressBook, Route
+from millstream_raft.membership.members import Membership, initial_membership
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_driver import (
@@ -41,6 +45,7 @@ from millstream_raft.raft_driver import (
     Committed,
     LeadershipSeen,
     Leaving,
+    MembersSeen,
     MessageArrived,
     Outcome,
     PeerConnected,
@@ -49,24 +54,21 @@ from millstream_raft.raft_driver import (
     Replica,
     Restored,
     Sent,
+    SteppingDown,
 )
 from millstream_raft.raft_messages import Envelope
 from millstream_raft.raft_thread import RaftThread
 from millstream_raft.rules import ALL_RULES, Rule
 from millstream_raft.snapshot_file import SnapshotFile
-from millstream_raft.transport import (
-    ChannelFactory,
-    Link,
-    RaftServicer,
-)
+from millstream_raft.transport import ChannelFactory, RaftServicer
 from millstream_raft.vote import VoteFile
 
 _log = structlog.get_logger()
 
 
 class PySyncObjConsensus:
-    """One voter of the metadata quorum. Implements ``Consensus``. ``voters`` maps the node id of
-    every voter, including this one, to its host:port."""
+    """One metadata node. Implements ``Consensus``. ``voters`` has the configured host:port of
+    metadata nodes by id. It must include all initial voters until the members first change."""
 
     def __init__(
         self,
@@ -82,26 +84,27 @@ class PySyncObjConsensus:
         channel_factory: ChannelFactory,
         fail_stop: FailStop = exit_process,
         config: RaftConfig | None = None,
+        advertised: str = "",
         version: str = "",
         metadata_versions: MetadataVersionReport | None = None,
         rules: frozenset[Rule] = ALL_RULES,
     ) -> None:
-        """``version`` (of Millstream) and ``metadata_versions`` are sent to the other voters.
-        ``start`` opens the files and connections. Raises ValueError for a bad configuration."""
+        """``advertised`` is this node's own host:port, if it is known. ``version`` (of Millstream)
+        and ``metadata_versions`` are sent to the other nodes. ``start`` opens the files and
+        connections. Raises ValueError for a bad configuration."""
         self._config = config or RaftConfig()
         self._config.validate()
-        if node_id not in voters:
-            raise ValueError(f"node {node_id} is not among the voters {sorted(voters)}")
         self._node_id = node_id
-        self._voters = dict(voters)
-        self._peer_ids = tuple(sorted(voter for voter in voters if voter != node_id))
-        self._identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
+        self._cluster_id = cluster_id
+        self._addresses = AddressBook(node_id, dict(voters), advertised)
+        # Both are replaced when the folder has been read.
+        self._initial_voter_ids: frozenset[int] = frozenset()
+        self._members = self._resolved = MembersSeen(initial_membership(()), initial_membership(()))
         self._directory = directory
         self._state_machine = state_machine
         self._files, self._clock, self._random = files, clock, random
         self._fail_stop = fail_stop
         self._rules = rules
-        self._channel_factory = channel_factory
         self._version = version
         self._metadata_versions = metadata_versions
         self._listener: CommitListener | None = None
@@ -114,7 +117,7 @@ class PySyncObjConsensus:
         self._running = False
         self._loop: asyncio.AbstractEventLoop | None = None
         self._driver: RaftDriver | None = None
-        self._links: dict[int, Link] = {}
+        self._links = Links(self._hello, self, self._config, channel_factory)
         self._queue = ProposalQueue(
             waiting_entries_max=self._config.waiting_entries_max,
             waiting_bytes_max=self._config.waiting_bytes_max,
@@ -124,7 +127,7 @@ class PySyncObjConsensus:
         self._thread = RaftThread(
             f"raft-{node_id}", self._open, self._on_opened, self._post, fail_stop
         )
-        self._servicer = RaftServicer(cluster_id, node_id, frozenset(self._peer_ids), self)
+        self._servicer = RaftServicer(cluster_id, node_id, self)
 
     # ``Consensus``, on the event loop.
 
@@ -148,6 +151,21 @@ class PySyncObjConsensus:
         """See ``Consensus``."""
         return self._seen.term
 
+    @property
+    def membership(self) -> Membership:
+        """See ``Consensus``."""
+        return self._resolved.latest
+
+    @property
+    def committed_membership(self) -> Membership:
+        """See ``Consensus``."""
+        return self._resolved.committed
+
+    @property
+    def initial_voter_ids(self) -> frozenset[int]:
+        """See ``Consensus``."""
+        return self._initial_voter_ids
+
     def on_leadership(self, callback: LeadershipCallback) -> None:
         """See ``Consensus``."""
         self._callbacks.append(callback)
@@ -169,12 +187,13 @@ class PySyncObjConsensus:
 
     @property
     def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
-        """The reports of the other voters that are connected in both directions, by node id."""
-        voters = self.status().voters
+        """The reports of the other members that are connected in both directions, by node id."""
+        status = self.status()
+        members = {**status.voters, **status.learners}
         return {
             peer: report
             for peer, report in self._servicer.metadata_versions.items()
-            if peer in voters and voters[peer].connected
+            if peer in members and members[peer].connected
         }
 
     async def start(self) -> None:
@@ -185,17 +204,7 @@ class PySyncObjConsensus:
         self._thread.start()
         self._driver = await opened
         self._running = True
-        for peer in self._peer_ids:
-            hello = wire.RaftHello(
-                cluster_id=self._identity.cluster_id,
-                from_node_id=self._node_id,
-                to_node_id=peer,
-                version=self._version,
-                metadata_versions=self._metadata_versions,
-            )
-            link = Link(peer, self._voters[peer], hello, self, self._config, self._channel_factory)
-            self._links[peer] = link
-            link.start()
+        self._connect()
 
     async def stop(self) -> None:
         """See ``Consensus``."""
@@ -203,7 +212,7 @@ class PySyncObjConsensus:
         if not self._running:
             return
         self._running = False
-        await asyncio.gather(*(link.stop() for link in self._links.values()))
+        await self._links.stop()
         self._thread.stop()
         await asyncio.get_running_loop().run_in_executor(None, self._thread.join)
         await asyncio.sleep(0)  # let the loop deliver the last outcomes
@@ -213,7 +222,7 @@ class PySyncObjConsensus:
 
     async def resign(self) -> bool:
         """See ``Consensus``."""
-        if not self._running or not self._seen.is_leader or not self._peer_ids:
+        if not self._running or not self._seen.is_leader or len(self.membership.voters) == 1:
             return False
         self._thread.put(Leaving())
         with contextlib.suppress(TimeoutError):
@@ -227,6 +236,14 @@ class PySyncObjConsensus:
         """See ``Consensus``."""
         result, _ = await self._make(entry, timeout_ms, marked=marked)
         return result
+
+    async def change_membership(self, wanted: Membership, timeout_ms: int) -> None:
+        """See ``Consensus``."""
+        await self._make(None, timeout_ms, membership=wanted)
+
+    def step_down(self) -> None:
+        """See ``Consensus``."""
+        self._thread.put(SteppingDown())
 
     async def barrier(self, timeout_ms: int) -> int:
         """See ``Consensus``."""
@@ -242,8 +259,30 @@ class PySyncObjConsensus:
 
     # Events of the transport, on the event loop.
 
+    def check_caller(self, hello: wire.RaftHello) -> None:
+        """See ``Receiver``."""
+        if not self._running:
+            raise ServiceError(Reason.UNAVAILABLE, "the node is starting")
+        initial = self._initial_voter_ids
+        if hello.initial_voter_ids and frozenset(hello.initial_voter_ids) != initial:
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
+                f"node {self._node_id} belongs to a quorum that was formed with the voters "
+                f"{sorted(initial)}, and node {hello.from_node_id} to one with "
+                f"{list(hello.initial_voter_ids)}. A node that is added later needs 'millstream "
+                "format --join'",
+            )
+        if not hello.address and hello.from_node_id not in self.membership.members:
+            raise ServiceError(
+                Reason.PERMISSION_DENIED, f"node {hello.from_node_id} is not a member of the quorum"
+            )
+
+    def callers_changed(self) -> None:
+        """See ``Receiver``."""
+        self._connect()
+
     def message_arrived(self, sender: int, envelope: Envelope) -> None:
-        """See ``Events``."""
+        """See ``Receiver``."""
         if self._running:
             self._thread.put(MessageArrived(sender, envelope))
 
@@ -257,16 +296,58 @@ class PySyncObjConsensus:
         _log.info("metadata node disconnected", node_id=self._node_id, peer_id=peer)
         self._thread.put(PeerDisconnected(peer))
 
+    # Connections, on the event loop.
+
+    def _connect(self) -> None:
+        """Update the addresses and the links after a change of the members or of the callers."""
+        book, announced = self._addresses, self._servicer.announced
+        latest, committed = self._members.latest, self._members.committed
+        self._resolved = MembersSeen(
+            book.resolve(latest, announced), book.resolve(committed, announced)
+        )
+        if self._running:
+            self._links.keep(book.routes(latest, announced))
+
+    def _hello(self, peer: int, route: Route) -> wire.RaftHello:
+        # A response announces nothing, or two nodes would keep responding to each other forever.
+        address = "" if route.is_response else self.membership.members.get(self._node_id, "")
+        return wire.RaftHello(
+            cluster_id=self._cluster_id,
+            from_node_id=self._node_id,
+            to_node_id=peer,
+            version=self._version,
+            metadata_versions=self._metadata_versions,
+            initial_voter_ids=sorted(self._initial_voter_ids),
+            address=address,
+            membership_index=self.membership.index,
+        )
+
+    def _take_members(self, members: MembersSeen) -> None:
+        before, self._members = self._members, members
+        self._connect()
+        if members.committed != before.committed:
+            _log.info(
+                "metadata quorum has new members",
+                node_id=self._node_id,
+                voters=self.committed_membership.voters,
+                learners=self.committed_membership.learners,
+            )
+
     # Proposals, on the event loop.
 
     async def _make(
-        self, entry: bytes | None, timeout_ms: int, *, marked: bool = False
+        self,
+        entry: bytes | None,
+        timeout_ms: int,
+        *,
+        marked: bool = False,
+        membership: Membership | None = None,
     ) -> tuple[bytes, int]:
         if not self._running or self._loop is None:
             raise NotProposed("the node is not running")
         if not self._seen.is_leader:
             raise NotProposed("this node is not the leader", self._seen.leader_id)
-        proposal = Proposal(entry, self._loop.create_future(), marked=marked)
+        proposal = Proposal(entry, self._loop.create_future(), marked=marked, membership=membership)
         if self._queue.add(proposal):
             self._thread.wake()
         self._pending.add(proposal)
@@ -294,7 +375,9 @@ class PySyncObjConsensus:
 
     def _open(self) -> RaftDriver:
         try:
-            check_directory(self._directory, self._identity, self._files)
+            identity = check_directory(
+                self._directory, self._cluster_id, self._node_id, self._files
+            )
             votes = VoteFile(self._directory, self._files, self._fail_stop)
             snapshots = SnapshotFile(self._directory, self._files, self._fail_stop)
             journal = Journal(
@@ -306,7 +389,7 @@ class PySyncObjConsensus:
         replica = Replica(self._state_machine)
         core = RaftCore(
             self._node_id,
-            self._voters,
+            identity.voter_ids,
             journal=journal,
             votes=votes,
             snapshots=snapshots,
@@ -319,14 +402,29 @@ class PySyncObjConsensus:
             random=self._random,
             fail_stop=self._fail_stop,
             rules=self._rules,
+            formatted_with=identity.membership,
         )
-        return RaftDriver(core, replica, self._queue, journal, snapshots, self._peer_ids)
+        self._check_addresses(core.membership)
+        self._initial_voter_ids = identity.voter_ids
+        return RaftDriver(core, replica, self._queue, journal, snapshots)
+
+    def _check_addresses(self, membership: Membership) -> None:
+        voters = self._addresses.resolve(membership, {}).voters
+        unknown = [one for one, address in voters.items() if not address and one != self._node_id]
+        if unknown and self._node_id in voters:
+            raise ForeignDirectory(
+                f"{self._directory} belongs to a quorum with the voters {sorted(voters)}, but "
+                f"controller.quorum.voters lacks {unknown}. To remove a voter, use 'millstream "
+                "metadata quorum remove'"
+            )
 
     def _on_opened(self, driver: RaftDriver | None, error: BaseException | None) -> None:
         if driver is not None:
             self._take_status(driver.status())
+        members = self._members if driver is None else driver.members
 
         def tell() -> None:
+            self._members = members
             if self._opening.done():
                 return
             if driver is not None:
@@ -371,8 +469,9 @@ class PySyncObjConsensus:
         for outcome in outcomes:
             match outcome:
                 case Sent(peer, envelope):
-                    if (link := self._links.get(peer)) is not None:
-                        link.send(envelope)
+                    self._links.send(peer, envelope)
+                case MembersSeen():
+                    self._take_members(outcome)
                 case Committed(index, entry, result):
                     if self._listener is not None:
                         self._listener.committed(index, entry, result)

@@ -3,18 +3,23 @@ own. In this file, "the library" is PySyncObj.
 
 Two methods that unpickle data are overridden by their mangled names: ``__doApplyCommand`` for
 commands and ``__parseChangeClusterRequest`` for membership. There is no other way for a pickle to
-get in: the codec has no message that could carry one, dynamic membership is off, and an entry is
-always smaller than those that the library would send in pickled pieces.
+get in: the codec has no message that could carry one, the library's membership changes are off,
+and an entry is always smaller than those that the library would send in pickled pieces.
 """
 
+import math
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
+from millstream_raft.consensus import NotProposed
 from millstream_raft.interfaces import Clock, FailStop, Random
 from millstream_raft.journal import Journal
+from millstream_raft.membership.history import MembershipHistory
+from millstream_raft.membership.members import Membership, initial_membership, membership_command
 from millstream_raft.message_filter import MessageFilter, NodeView
 from millstream_raft.non_voting import NonVotingPeriod, shows_loss
 from millstream_raft.pysyncobj_journal import PySyncObjJournal
+from millstream_raft.pysyncobj_members import PySyncObjMembers
 from millstream_raft.pysyncobj_messages import from_pysyncobj, to_pysyncobj
 from millstream_raft.pysyncobj_patches import (
     INSTANCE_ATTRIBUTES,
@@ -28,13 +33,16 @@ from millstream_raft.pysyncobj_snapshots import PySyncObjSnapshots
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
     KIND_BATCH,
+    KIND_MEMBERSHIP,
     KIND_NOTHING,
     AppendEntries,
     EntriesLost,
     Envelope,
     InstallSnapshot,
     LeaderLeaves,
+    LogEntry,
     Message,
+    Position,
     RequestVote,
 )
 from millstream_raft.resignation import resignation_messages
@@ -60,9 +68,9 @@ class _PySyncObjTransport(syncobj.Transport):  # type: ignore[misc]
 class _PySyncObjNode(syncobj.SyncObj):  # type: ignore[misc]
     """The library's node, with the methods overridden that unpickle data."""
 
-    def __init__(self, core: "RaftCore", me: VoterNode, others: list[VoterNode], conf: Any) -> None:
+    def __init__(self, core: "RaftCore", me: VoterNode, conf: Any) -> None:
         self.core = core
-        super().__init__(me, others, conf, transportClass=_PySyncObjTransport)
+        super().__init__(me, [], conf, transportClass=_PySyncObjTransport)
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> list[bytes] | None:
         return self.core.apply(self.raftLastApplied + 1, command)
@@ -78,6 +86,12 @@ _SILENT_MS = 5_000
 #: Called once with the result of a proposal that was applied, or with None if another leader's
 #: entry replaced it. Never called if the node cannot determine the outcome of the proposal.
 ProposalDone = Callable[[list[bytes] | None], None]
+
+
+def _answering(done: ProposalDone) -> Callable[[list[bytes] | None, int], None]:
+    """Return a callback for the library. Proposals are never forwarded to another leader, so every
+    failure is definite."""
+    return lambda result, reason: done(result if reason == syncobj.FAIL_REASON.SUCCESS else None)
 
 
 class RaftCore:
@@ -101,8 +115,12 @@ class RaftCore:
         random: Random,
         fail_stop: FailStop,
         rules: frozenset[Rule] = ALL_RULES,
+        formatted_with: Membership | None = None,
     ) -> None:
+        """``voter_ids`` are the initial voters of the quorum. ``formatted_with`` is the membership
+        in the folder's identity, if it has one."""
         self.node_id = node_id
+        self._rules = rules
         self._fail_stop = fail_stop
         self._failure: str | None = None
         self._journal = journal
@@ -114,10 +132,14 @@ class RaftCore:
         self._config = config
         self._clock, self._random = clock, random
         self._filter = MessageFilter(rules)
-        self._nodes = {voter: VoterNode(voter) for voter in voter_ids if voter != node_id}
+        self._history = MembershipHistory(formatted_with or initial_membership(voter_ids))
+        # The membership that the library has, and the removed nodes that it sends the log to.
+        self._assigned: tuple[Membership, frozenset[int]] = (Membership(0, {}), frozenset())
+        # The nodes that this node removed with its last change, and the index of that change.
+        self._removed: tuple[frozenset[int], int] = (frozenset(), 0)
         self._connected: set[int] = set()
-        # When each voter last sent a message or connected, but not before this node's election.
-        self._heard_ms = dict.fromkeys(self._nodes, clock.monotonic_ms())
+        # When each node last sent a message or connected, but not before this node's election.
+        self._heard_ms: dict[int, int] = {}
         self._leader_seen_ms: int | None = None
         self._extension = TimeoutExtension(config.election_timeout_min_ms)
         # The term in which this node resigned as the leader because it is stopping.
@@ -127,12 +149,14 @@ class RaftCore:
         for name in INSTANCE_ATTRIBUTES:
             if not hasattr(self._node, name):
                 raise UnsupportedPySyncObj(f"pysyncobj lacks {name}")
+        self._members = PySyncObjMembers(self._node)
         if snapshots.last is not None:
             began_ms = clock.monotonic_ms()
             self._node._SyncObj__loadDumpFile(clearJournal=False)
             self._fail_again()
             # The time spent on loading the snapshot is not a silence of the leader.
             self._delay_election(clock.monotonic_ms() - began_ms)
+        self._follow_membership()
 
     def _make_node(self) -> Any:
         conf = syncobj.SyncObjConf(
@@ -159,7 +183,7 @@ class RaftCore:
                 self._snapshots, self.dump, self.restore, self.fail, self._config
             ),
         ):
-            return _PySyncObjNode(self, VoterNode(self.node_id), list(self._nodes.values()), conf)
+            return _PySyncObjNode(self, VoterNode(self.node_id), conf)
 
     # Called by the driver.
 
@@ -167,24 +191,27 @@ class RaftCore:
         """Run the work that is due: elections, heartbeats, commits, applying entries and
         snapshots."""
         self._enter()
-        if self._non_voting.lasts(self.commit_index) or self._left_term is not None:
-            # Move the election deadline into the future at every tick, so it never passes.
-            self._node._SyncObj__raftElectionDeadline = (
-                self._clock.monotonic_ms() + self._config.election_timeout_max_ms
-            ) / 1000
+        may_stand = (
+            not self._non_voting.lasts(self.commit_index)
+            and self._left_term is None
+            and self.node_id in self.membership.voters
+        )
+        if not may_stand:
+            self._node._SyncObj__raftElectionDeadline = math.inf
         if self._journal.size_bytes > self._config.snapshot_journal_bytes:
             self._node.forceLogCompaction()
         self._node.doTick(0)
+        if not may_stand:
+            self._postpone_election(self._config.election_timeout_max_ms)
+        self._follow_membership()
 
     def receive(self, sender: int, envelope: Envelope) -> None:
-        """Process a message from another voter."""
-        node = self._nodes.get(sender)
-        if node is None:
-            return
+        """Process a message from another metadata node. The sender need not be a member as far as
+        this node knows, because this node's log may be too old."""
         self._enter()
         self._votes.mark_seen(sender)
         if not self.leads:  # followers send nothing to each other, and a vote may elect this node
-            self._heard_ms = dict.fromkeys(self._nodes, self._clock.monotonic_ms())
+            self._heard_ms = dict.fromkeys(self._members.followers, self._clock.monotonic_ms())
         self._heard_ms[sender] = self._clock.monotonic_ms()
         match envelope.message:
             case EntriesLost(index):
@@ -199,9 +226,10 @@ class RaftCore:
                     if stand:
                         self.campaign()
                 return
-        arrival = self._filter.arrive(sender, envelope, self._view(node))
+        arrival = self._filter.arrive(sender, envelope, self._view(sender))
         if arrival.message is not None:
-            self._deliver(node, arrival.message)
+            self._deliver(VoterNode(sender), arrival.message)
+            self._follow_membership()
         for reply in arrival.replies:
             self._send_message(sender, reply)
         if self.leads and shows_loss(envelope, self.term, self.peer(sender)[1]):
@@ -212,7 +240,7 @@ class RaftCore:
         self._enter()
         self._connected.add(peer)
         self._heard_ms[peer] = self._clock.monotonic_ms()
-        self._node._SyncObj__transport._onNodeConnected(self._nodes[peer])
+        self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
 
     def disconnected(self, peer: int) -> None:
         """Record that messages can no longer be sent to a voter."""
@@ -220,17 +248,40 @@ class RaftCore:
         self._connected.discard(peer)
         if peer == self.leader_id:  # load does not close a connection, so the leader may be dead
             self._delay_election(-self._extension.cancel())
-        self._node._SyncObj__transport._onNodeDisconnected(self._nodes[peer])
+        self._node._SyncObj__transport._onNodeDisconnected(VoterNode(peer))
 
     def propose(self, content: bytes, done: ProposalDone) -> None:
         """Add an entry to the log at the next tick, if this node still leads then."""
         self._enter()
+        self._node._applyCommand(bytes([KIND_BATCH]) + content, _answering(done))
 
-        def answered(result: list[bytes] | None, reason: int) -> None:
-            # Proposals are never forwarded to another leader, so every failure is definite.
-            done(result if reason == syncobj.FAIL_REASON.SUCCESS else None)
+    def change_membership(self, wanted: Membership, done: ProposalDone) -> None:
+        """Add a membership to the log now. ``wanted.index`` is the index of the membership that it
+        replaces. Raises NotProposed."""
+        self._enter()
+        before = self.membership
+        self._check_change(before, wanted)
+        index = self._journal.last_index + 1
+        command = membership_command(Membership(index, wanted.voters, wanted.learners))
+        self._journal.append(LogEntry(command, index, self.term))
+        self._node._SyncObj__commandsWaitingCommit[index].append((self.term, _answering(done)))
+        self._node._SyncObj__newAppendEntriesTime = 0
+        self._removed = (frozenset(before.members.keys() - wanted.members.keys()), index)
+        self._follow_membership()
 
-        self._node._applyCommand(bytes([KIND_BATCH]) + content, answered)
+    def _check_change(self, before: Membership, wanted: Membership) -> None:
+        if not self.leads or self._left_term is not None:
+            raise NotProposed("this node is not the leader", self.leader_id)
+        if Rule.OWN_TERM_BEFORE_CHANGE in self._rules and not self.leads_and_is_current:
+            raise NotProposed("the leader has not committed an entry of its term yet")
+        if Rule.ONE_CHANGE_AT_A_TIME in self._rules and before.index > self.commit_index:
+            raise NotProposed("the previous change of the members is not committed yet")
+        if wanted.index != before.index:
+            raise NotProposed("the members have changed in the meantime")
+        if len(before.voters.keys() ^ wanted.voters.keys()) > 1:
+            raise NotProposed("only one voter may be added or removed at a time")
+        if self.node_id not in wanted.voters:  # the library counts the leader for every majority
+            raise NotProposed("the leader must step down before it is removed")
 
     def forget_proposals(self) -> None:
         """Drop the proposals in progress without calling their callbacks. Called when the node has
@@ -245,8 +296,21 @@ class RaftCore:
         """Resign as the leader, because this node is stopping."""
         self._enter()
         self._left_term = self.term if self.leads else None
-        matches = {peer: self.peer(peer)[1] for peer in self._connected if self.leads}
-        for peer, message in resignation_messages(matches):
+        self._announce_resignation()
+
+    def step_down(self) -> None:
+        """Resign as the leader and become a follower, so that the next leader can remove this
+        node."""
+        self._enter()
+        if self.leads:
+            self._announce_resignation()
+            self._node._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
+            self._node._SyncObj__raftLeader = None
+            self._postpone_election(2 * self._config.election_timeout_max_ms)
+
+    def _announce_resignation(self) -> None:
+        heirs = self._connected & self.membership.voters.keys() if self.leads else set()
+        for peer, message in resignation_messages({one: self.peer(one)[1] for one in heirs}):
             self._send_message(peer, message)
 
     def compact(self) -> None:
@@ -259,6 +323,21 @@ class RaftCore:
         self._node.destroy()
 
     # State.
+
+    @property
+    def membership(self) -> Membership:
+        """The newest membership in the log, which is in effect even if it is not committed."""
+        return self._history.latest
+
+    @property
+    def committed_membership(self) -> Membership:
+        """The newest membership that this node knows to be committed."""
+        return self._history.at(self.commit_index)
+
+    @property
+    def is_only_voter(self) -> bool:
+        """True if this node alone is a majority."""
+        return self.membership.voters.keys() == {self.node_id}
 
     @property
     def leads(self) -> bool:
@@ -306,8 +385,7 @@ class RaftCore:
 
     def peer(self, peer: int) -> tuple[bool, int]:
         """Whether a voter is connected, and the highest index known to be on its disk."""
-        match = self._node._SyncObj__raftMatchIndex.get(self._nodes[peer], 0) if self.leads else 0
-        return peer in self._connected, int(match)
+        return peer in self._connected, self._members.match_index(peer) if self.leads else 0
 
     def is_silent(self, peer: int) -> bool:
         """True if this node leads, and a voter has not responded for several seconds."""
@@ -317,10 +395,10 @@ class RaftCore:
         """Milliseconds until the next tick is due; None if there is no work until an event."""
         self._enter()
         if self.leads:
-            if not self._nodes:
+            if self.is_only_voter and not self._connected:
                 return None
             due_s = self._node._SyncObj__newAppendEntriesTime
-        elif self._nodes and not self._connected:
+        elif not (self.is_only_voter or self._connected):
             return None  # without connections the library does not start an election
         else:
             due_s = self._node._SyncObj__raftElectionDeadline
@@ -345,6 +423,8 @@ class RaftCore:
         """Apply a committed entry."""
         if command[:1] == bytes([KIND_NOTHING]):
             return None
+        if command[:1] == bytes([KIND_MEMBERSHIP]):
+            return []  # it took effect when it was appended
         if command[:1] != bytes([KIND_BATCH]):
             self.fail(f"entry {index} of the log has a command of unknown kind {command[:1]!r}")
         try:
@@ -352,10 +432,10 @@ class RaftCore:
         except Exception as error:  # noqa: BLE001 - this node's state would diverge
             self.fail(f"applying entry {index} raised {error!r}")
 
-    def dump(self) -> bytes:
-        """The state for a snapshot."""
+    def dump(self, last: LogEntry, previous: LogEntry) -> Snapshot:
+        """A snapshot of the state, whose last two entries are these."""
         try:
-            return self._dump()
+            return Snapshot(last, previous, self._dump(), self._history.logged_at(last.index))
         except Exception as error:  # noqa: BLE001 - the state can no longer be trusted
             self.fail(f"dumping the state raised {error!r}")
 
@@ -395,15 +475,46 @@ class RaftCore:
     def _delay_election(self, delay_ms: int) -> None:
         self._node._SyncObj__raftElectionDeadline += delay_ms / 1000
 
-    def _view(self, node: VoterNode) -> NodeView:
-        seen_ms = self._leader_seen_ms
+    def _postpone_election(self, wait_ms: int) -> None:
+        self._node._SyncObj__raftElectionDeadline = (self._clock.monotonic_ms() + wait_ms) / 1000
+
+    def _follow_membership(self) -> None:
+        """Give the library the newest membership in the log. This must follow every step that can
+        change the log, before the library counts votes or acknowledgements again."""
+        try:
+            self._history.follow(self._journal.entries, self._snapshots.membership)
+        except ValueError as error:
+            self.fail(f"the log has an invalid membership: {error}")
+        latest, (before, informed_before) = self.membership, self._assigned
+        # A removed node receives its removal only once that is committed. With the longest log, it
+        # could otherwise deny its vote to every candidate without being able to stand itself.
+        removed, index = self._removed
+        informed = removed if latest.index == index <= self.commit_index else frozenset()
+        if latest is before and informed == informed_before:
+            return
+        self._assigned = (latest, informed)
+        me, now_ms = {self.node_id}, self._clock.monotonic_ms()
+        added = latest.members.keys() - before.members.keys() - me
+        self._heard_ms.update(dict.fromkeys(added, now_ms))
+        self._members.assign(
+            latest.voters.keys() - me,
+            (latest.learners.keys() | informed) - latest.voters.keys() - me,
+            added,
+            self._journal.last_index + 1,
+            now_ms / 1000,
+        )
+
+    def _view(self, sender: int) -> NodeView:
+        seen_ms, last = self._leader_seen_ms, self._journal.entries[-1]
         return NodeView(
             term=self.term,
             is_leader=self.leads and self._left_term != self.term,
             leader_active=seen_ms is not None
             and self._clock.monotonic_ms() - seen_ms < self._config.election_timeout_min_ms,
             last_applied=self.applied_index,
-            next_index=self._node._SyncObj__raftNextIndex.get(node, 0),
+            next_index=self._members.next_index(sender),
+            from_member=sender in self.membership.members,
+            last_entry=Position(last.index, last.term),
         )
 
     def _enter(self) -> None:

@@ -1,7 +1,7 @@
 """The only module that imports PySyncObj. It replaces parts of it while the process runs.
 
-The installed package is not modified. The code here and in ``pysyncobj_core`` replaces, calls or
-reads these names. They are private, and only version 0.3.17 is known to have them in this form, so
+The installed package is not modified. The modules named ``pysyncobj_*`` replace, call or
+read these names. They are private, and only version 0.3.17 is known to have them in this form, so
 ``check_version`` checks them at import:
 
 * module globals of ``pysyncobj.syncobj`` that are replaced permanently: ``monotonicTime`` and
@@ -32,12 +32,14 @@ _GLOBALS = (
     "PIPE_NOTIFIER_ENABLED",
     "createJournal",
     "Serializer",
+    "_RAFT_STATE",
 )
 _METHODS = (
     "_SyncObj__doApplyCommand",
     "_SyncObj__parseChangeClusterRequest",
     "_SyncObj__loadDumpFile",
     "_SyncObj__onMessageReceived",
+    "_SyncObj__setState",
     "_applyCommand",
     "_isLeader",
     "_getLeader",
@@ -52,6 +54,11 @@ INSTANCE_ATTRIBUTES = (
     "_SyncObj__commandsWaitingCommit",
     "_SyncObj__noopIDx",
     "_SyncObj__raftLog",
+    "_SyncObj__raftLeader",
+    "_SyncObj__otherNodes",
+    "_SyncObj__readonlyNodes",
+    "_SyncObj__lastResponseTime",
+    "_SyncObj__serializer",
 )
 
 

@@ -20,7 +20,7 @@ class PySyncObjSnapshots:
     def __init__(
         self,
         snapshots: SnapshotFile,
-        dump: Callable[[], bytes],
+        dump: Callable[[LogEntry, LogEntry], Snapshot],
         restore: Callable[[Snapshot], None],
         fail_stop: FailStop,
         config: RaftConfig,
@@ -41,7 +41,7 @@ class PySyncObjSnapshots:
 
     def serialize(self, data: tuple[Any, ...], identifier: int) -> None:
         _, last, previous, _ = data
-        self._snapshots.write(Snapshot(LogEntry(*last), LogEntry(*previous), self._dump()))
+        self._snapshots.write(self._dump(LogEntry(*last), LogEntry(*previous)))
         self._written_id = identifier
         for node in list(self._senders):
             self.cancelTransmisstion(node)

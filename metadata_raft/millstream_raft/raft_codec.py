@@ -5,8 +5,10 @@ are valid, and their entries have no gaps."""
 from collections.abc import Sequence
 
 from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_raft.membership.members import membership_in
 from millstream_raft.raft_messages import (
     KIND_BATCH,
+    KIND_MEMBERSHIP,
     KIND_NOTHING,
     AppendEntries,
     AppendReply,
@@ -25,7 +27,7 @@ from millstream_raft.raft_messages import (
 
 _NUMBER_MAX = (1 << 63) - 1
 #: Kinds of commands that the log may have. PySyncObj has more, but it reads them with pickle.
-_KINDS = frozenset((KIND_BATCH, KIND_NOTHING))
+_KINDS = frozenset((KIND_BATCH, KIND_NOTHING, KIND_MEMBERSHIP))
 
 
 class MalformedMessage(Exception):
@@ -134,8 +136,18 @@ def _check_entries(term: int, previous: Position | None, entries: Sequence[LogEn
                 f"entry {entry.index} has term {entry.term}, which is not between {entry_term} "
                 f"and {term}"
             )
+        _check_membership(entry)
         index, entry_term = entry.index, entry.term
     _number(index, "index")
+
+
+def _check_membership(entry: LogEntry) -> None:
+    try:
+        membership = membership_in(entry.command)
+    except ValueError as error:
+        raise MalformedMessage(f"entry {entry.index}: {error}") from None
+    if membership is not None and membership.index != entry.index:
+        raise MalformedMessage(f"entry {entry.index} has the membership of another index")
 
 
 def _decode_install(message: wire.RaftMessage) -> Message:

@@ -18,6 +18,7 @@ from millstream_raft.consensus import (
 )
 from millstream_raft.group_commit import Proposal, ProposalQueue, decode_batch, encode_batch
 from millstream_raft.journal import Journal
+from millstream_raft.membership.members import Membership
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.raft_messages import Envelope
 from millstream_raft.snapshot_file import SnapshotFile
@@ -49,7 +50,11 @@ class Leaving(Struct, frozen=True):
     """This node is stopping, so another voter should become the leader."""
 
 
-Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving
+class SteppingDown(Struct, frozen=True):
+    """Another voter should become the leader, while this node keeps running."""
+
+
+Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving | SteppingDown
 
 
 class Sent(Struct, frozen=True):
@@ -91,7 +96,14 @@ class LeadershipSeen(Struct, frozen=True):
     term: int
 
 
-Outcome = Sent | Committed | Restored | Answered | LeadershipSeen
+class MembersSeen(Struct, frozen=True):
+    """The newest membership in the log, and the newest that is known to be committed."""
+
+    latest: Membership
+    committed: Membership
+
+
+Outcome = Sent | Committed | Restored | Answered | LeadershipSeen | MembersSeen
 
 
 class Replica:
@@ -140,17 +152,17 @@ class RaftDriver:
         queue: ProposalQueue,
         journal: Journal,
         snapshots: SnapshotFile,
-        peer_ids: Sequence[int],
     ) -> None:
         self._core = core
         self._replica = replica
         self._queue = queue
         self._journal = journal
         self._snapshots = snapshots
-        self._peer_ids = tuple(peer_ids)
+        #: As of the last ``MembersSeen`` outcome, or else the start.
+        self.members = MembersSeen(core.membership, core.committed_membership)
         self._under_way: list[Proposal] | None = None
         self._seen = LeadershipSeen(False, None, 0)
-        if not self._peer_ids:
+        if core.is_only_voter:
             core.campaign()  # a single voter need not wait for an election timeout
 
     def step(self, events: Sequence[Event]) -> list[Outcome]:
@@ -165,14 +177,21 @@ class RaftDriver:
                     self._core.disconnected(peer)
                 case Leaving():
                     self._core.leave()
+                case SteppingDown():
+                    self._core.step_down()
         self._core.tick()
         self._observe_leadership()
         if self._may_propose():
             self._propose_waiting()
             self._core.tick()  # writes the entry and sends it
-            if not self._peer_ids:
+            if self._core.is_only_voter:
                 self._core.tick()  # a single voter commits an entry once it is on disk
             self._observe_leadership()
+        members = MembersSeen(self._core.membership, self._core.committed_membership)
+        if members != self.members:
+            self.members = members
+            # First, because the other outcomes may name a new member.
+            self._replica.outcomes.insert(0, members)
         return self._replica.take_outcomes()
 
     def wait_ms(self) -> int:
@@ -184,10 +203,15 @@ class RaftDriver:
 
     def status(self) -> ConsensusStatus:
         """The quorum as this node sees it."""
-        voters = {
-            peer: VoterStatus(peer, *self._core.peer(peer), silent=self._core.is_silent(peer))
-            for peer in self._peer_ids
-        }
+        core = self._core
+        voters, learners = (
+            {
+                peer: VoterStatus(peer, *core.peer(peer), silent=core.is_silent(peer))
+                for peer in members
+                if peer != core.node_id
+            }
+            for members in (core.membership.voters, core.membership.learners)
+        )
         last = self._snapshots.last
         return ConsensusStatus(
             node_id=self._core.node_id,
@@ -204,6 +228,7 @@ class RaftDriver:
             voters=voters,
             non_voting_until=self._core.non_voting_until,
             unseen=self._core.unseen,
+            learners=learners,
         )
 
     def close(self) -> list[Outcome]:
@@ -229,7 +254,13 @@ class RaftDriver:
             else:
                 self._answer(batch, results)
 
-        self._core.propose(encode_batch(batch), done)
+        if batch[0].membership is None:
+            self._core.propose(encode_batch(batch), done)
+            return
+        try:
+            self._core.change_membership(batch[0].membership, done)
+        except NotProposed as error:
+            self._end_under_way(error)
 
     def _answer(self, batch: list[Proposal], results: list[bytes]) -> None:
         self._under_way = None

@@ -7,6 +7,8 @@ from msgspec import Struct
 #: First byte of a command: its kind.
 KIND_BATCH = 0
 KIND_NOTHING = 1
+#: Not one of the numbers that PySyncObj uses for its own kinds.
+KIND_MEMBERSHIP = 16
 
 
 class LogEntry(NamedTuple):

@@ -24,8 +24,8 @@ from enum import Enum, auto
 
 
 class Rule(Enum):
-    """The rules that PySyncObj 0.3.17 lacks. S1 to S11 name sequences of events in which it fails
-    without them."""
+    """The rules that PySyncObj 0.3.17 lacks, and those for membership changes. S1 to S11 name
+    sequences of events in which it fails without them."""
 
     #: An acknowledgement counts only in the term in which it was given (S3: an old acknowledgement
     #: let a minority count as a majority).
@@ -51,6 +51,13 @@ class Rule(Enum):
     #: Entries after a snapshot stay if the log matches the snapshot (S6: a crash between snapshot
     #: and trimming removed acknowledged entries).
     KEEP_TAIL_BEHIND_SNAPSHOT = auto()
+    #: A leader changes the membership only after the previous change is committed. Memberships that
+    #: differ by two voters can have disjoint majorities (Raft thesis §4.1).
+    ONE_CHANGE_AT_A_TIME = auto()
+    #: A leader changes the membership only after it has committed an entry of its own term.
+    #: Otherwise its change and an uncommitted change of an earlier leader can differ by two voters
+    #: (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
+    OWN_TERM_BEFORE_CHANGE = auto()
 
 
 ALL_RULES = frozenset(Rule)

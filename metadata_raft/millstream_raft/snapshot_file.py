@@ -19,6 +19,7 @@ from millstream_raft.checked_file import (
 )
 from millstream_raft.directory_errors import DirectoryDamaged, RaftDirectoryError
 from millstream_raft.interfaces import FailStop, File, Files
+from millstream_raft.membership.members import Membership, membership_from, membership_message
 from millstream_raft.raft_messages import LogEntry, Position, SnapshotPart
 
 FILE_NAME = "snapshot"
@@ -26,11 +27,15 @@ MAGIC = b"MSRSNAP\0"
 
 
 class Snapshot:
-    """A state, and the last two entries that were applied to it."""
+    """A state, the last two entries that were applied to it, and the membership at that point,
+    unless that is the initial one."""
 
-    __slots__ = ("last", "previous", "state")
+    __slots__ = ("last", "membership", "previous", "state")
 
-    def __init__(self, last: LogEntry, previous: LogEntry, state: bytes) -> None:
+    def __init__(
+        self, last: LogEntry, previous: LogEntry, state: bytes, membership: Membership | None = None
+    ) -> None:
+        self.membership = membership
         self.last = last
         self.previous = previous
         self.state = state
@@ -42,6 +47,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
         last=_entry_message(snapshot.last),
         previous=_entry_message(snapshot.previous),
         state=snapshot.state,
+        membership=snapshot.membership and membership_message(snapshot.membership),
     )
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 
@@ -52,14 +58,15 @@ def decode_snapshot(data: bytes, name: str) -> Snapshot:
     content = decode_checked(MAGIC, data, name)
     try:
         message = storage.RaftSnapshotFile.FromString(content)
-    except DecodeError as error:
+        membership = membership_from(message.membership) if message.HasField("membership") else None
+    except (DecodeError, ValueError) as error:
         raise DirectoryDamaged(f"{name} cannot be parsed") from error
     last, previous = _entry(message.last), _entry(message.previous)
     if previous.index < 1 or last.index != previous.index + 1:
         raise DirectoryDamaged(
             f"the last two entries of {name} are {previous.index} and {last.index}"
         )
-    return Snapshot(last, previous, message.state)
+    return Snapshot(last, previous, message.state, membership)
 
 
 class SnapshotFile:
@@ -74,9 +81,12 @@ class SnapshotFile:
         self._loaded: Snapshot | None = None
         #: The last entry in the snapshot; None without a file.
         self.last: Position | None = None
+        #: The membership in the snapshot; None if it has none.
+        self.membership: Membership | None = None
         if files.exists(self._path):
             self._loaded = decode_snapshot(read_from_disk(files, self._path), self._path)
             self.last = Position(self._loaded.last.index, self._loaded.last.term)
+            self.membership = self._loaded.membership
 
     def check_reaches(self, first_entry: LogEntry) -> None:
         """Raise DirectoryDamaged if entries are missing between the snapshot and the journal."""
@@ -128,6 +138,7 @@ class SnapshotFile:
         except OSError as error:
             self._fail_stop(f"cannot write {self._path}: {error}")
         self.last = Position(snapshot.last.index, snapshot.last.term)
+        self.membership = snapshot.membership
 
 
 class SnapshotSender:

@@ -19,6 +19,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
+from millstream_raft.membership.addresses import Announcement
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import AppendEntries, Envelope, InstallSnapshot
@@ -66,10 +67,7 @@ class Peer(Protocol):
 
 
 class Events(Protocol):
-    """The receiver of messages and connection changes. Called on the event loop."""
-
-    def message_arrived(self, sender: int, envelope: Envelope) -> None:
-        """A message from a voter arrived. Called in the order in which the voter sent them."""
+    """The node behind a ``Link``. Called on the event loop."""
 
     def peer_connected(self, peer: int) -> None:
         """From now on, messages can be sent to a voter."""
@@ -77,6 +75,19 @@ class Events(Protocol):
     def peer_disconnected(self, peer: int) -> None:
         """The connection to a voter was lost, together with the messages that were queued for
         it."""
+
+
+class Receiver(Protocol):
+    """The node behind a ``RaftServicer``. Called on the event loop."""
+
+    def check_caller(self, hello: wire.RaftHello) -> None:
+        """Raise ServiceError unless this node accepts messages from the sender of this hello."""
+
+    def message_arrived(self, sender: int, envelope: Envelope) -> None:
+        """A message from a node arrived. Called in the order in which that node sent them."""
+
+    def callers_changed(self) -> None:
+        """An incoming stream was opened or closed."""
 
 
 class PeerQueue:
@@ -131,7 +142,7 @@ class Link:
         self,
         peer_id: int,
         address: str,
-        hello: wire.RaftHello,
+        hello: Callable[[], wire.RaftHello],
         events: Events,
         config: RaftConfig,
         channel_factory: ChannelFactory,
@@ -209,7 +220,7 @@ class Link:
         that."""
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             try:
-                await call.write(wire.SendMessagesRequest(hello=self._hello))
+                await call.write(wire.SendMessagesRequest(hello=self._hello()))
                 greeting = await call.initial_metadata()
             except (grpc.RpcError, asyncio.InvalidStateError):
                 greeting = None
@@ -249,25 +260,20 @@ class Link:
 class RaftServicer:
     """The incoming streams of the other voters."""
 
-    def __init__(
-        self,
-        cluster_id: str,
-        node_id: int,
-        peer_ids: frozenset[int],
-        events: Events,
-    ) -> None:
+    def __init__(self, cluster_id: str, node_id: int, receiver: Receiver) -> None:
         self._cluster_id = cluster_id
         self._node_id = node_id
-        self._peer_ids = peer_ids
-        self._events = events
+        self._receiver = receiver
         self._stopped = False
         self._streams: set[asyncio.Task[Any]] = set()
         #: Version of Millstream on each voter, from the hello of its last connection.
         self.versions: dict[int, str] = {}
         #: The report in the hello of each voter's newest stream, for as long as that is open.
         self.metadata_versions: dict[int, MetadataVersionReport] = {}
+        #: The address in the hello of each node's newest stream, for as long as that is open.
+        self.announced: dict[int, Announcement] = {}
         #: The number of each voter's newest stream. Older streams are aborted.
-        self._stream_numbers = dict.fromkeys(peer_ids, 0)
+        self._stream_numbers: dict[int, int] = {}
 
     def stop(self) -> None:
         """Stop accepting messages, and close the streams. Otherwise an idle stream would delay the
@@ -301,8 +307,8 @@ class RaftServicer:
             self._check_running()
             if sender == 0:
                 sender = self._accept_hello(request, peer)
-                self._stream_numbers[sender] = number = self._stream_numbers[sender] + 1
-                self._keep_report(sender, request.hello, task)
+                self._stream_numbers[sender] = number = self._stream_numbers.get(sender, 0) + 1
+                self._keep_hello(sender, request.hello, task)
                 await stream.send_initial_metadata((_ACCEPTED,))
                 self._check_running()
                 # From here on the stream only waits for messages, so ``stop`` may cancel it.
@@ -320,13 +326,19 @@ class RaftServicer:
         )
         return wire.SendMessagesResponse()
 
-    def _keep_report(self, sender: int, hello: wire.RaftHello, task: asyncio.Task[Any]) -> None:
+    def _keep_hello(self, sender: int, hello: wire.RaftHello, task: asyncio.Task[Any]) -> None:
         number = self._stream_numbers[sender]
         self.metadata_versions[sender] = hello.metadata_versions
+        self.announced.pop(sender, None)
+        if hello.address:
+            self.announced[sender] = Announcement(hello.address, hello.membership_index)
+        self._receiver.callers_changed()
 
         def forget(_: object) -> None:
             if self._stream_numbers[sender] == number:
                 del self.metadata_versions[sender]
+                self.announced.pop(sender, None)
+                self._receiver.callers_changed()
 
         task.add_done_callback(forget)
 
@@ -339,10 +351,9 @@ class RaftServicer:
                 Reason.PERMISSION_DENIED,
                 f"this is node {self._node_id} of cluster {self._cluster_id}",
             )
-        if hello.from_node_id not in self._peer_ids:
-            raise ServiceError(
-                Reason.PERMISSION_DENIED, f"node {hello.from_node_id} is not a voter"
-            )
+        if hello.from_node_id in (0, self._node_id):
+            raise ServiceError(Reason.PERMISSION_DENIED, "the caller is not another node")
+        self._receiver.check_caller(hello)
         peer.check_is_node(hello.from_node_id)
         self.versions[hello.from_node_id] = hello.version
         return hello.from_node_id
@@ -355,7 +366,7 @@ class RaftServicer:
         except MalformedMessage as error:
             raise ServiceError(Reason.INVALID_REQUEST, f"malformed message: {error}") from None
         for envelope in envelopes:
-            self._events.message_arrived(sender, envelope)
+            self._receiver.message_arrived(sender, envelope)
 
 
 def _size(envelope: Envelope) -> int:

@@ -55,7 +55,7 @@ class ControllerBench:
         made: list[InstantConsensus] = []
 
         def consensus(machine: StateMachine) -> InstantConsensus:
-            made.append(InstantConsensus(machine, node_id=1))
+            made.append(InstantConsensus(machine, dict(values["voters"]), node_id=1))
             return made[0]
 
         self.app = MetadataApp(

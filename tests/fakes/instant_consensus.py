@@ -13,13 +13,23 @@ from millstream_raft.consensus import (
     OutcomeUnknown,
     StateMachine,
 )
+from millstream_raft.membership.members import Membership
 
 
 class InstantConsensus:
     """Implements ``Consensus``. Tests change the leadership with ``lead`` and ``depose``. The next
     ``outcomes_to_lose`` proposals are applied, but raise OutcomeUnknown."""
 
-    def __init__(self, state_machine: StateMachine, *, node_id: int = 1, lead: bool = True) -> None:
+    def __init__(
+        self,
+        state_machine: StateMachine,
+        voters: Mapping[int, str],
+        *,
+        node_id: int = 1,
+        lead: bool = True,
+    ) -> None:
+        self.membership = self.committed_membership = Membership(0, voters)
+        self.initial_voter_ids = frozenset(voters)
         self.state_machine = state_machine
         self.outcomes_to_lose = 0
         self._node_id = node_id

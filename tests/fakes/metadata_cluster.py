@@ -74,7 +74,9 @@ class MetadataCluster:
         )
 
     def _consensus(self, state_machine: StateMachine) -> InstantConsensus:
-        self.consensus = InstantConsensus(state_machine, node_id=METADATA_NODE_ID)
+        self.consensus = InstantConsensus(
+            state_machine, dict(self.bootstrap), node_id=METADATA_NODE_ID
+        )
         return self.consensus
 
     async def node(
@@ -123,7 +125,7 @@ class MetadataCluster:
                 stuck_ms=stuck_ms,
             ),
         )
-        MetadataServicer(view, config, self.bootstrap).register(CallTable(server, callers=callers))
+        MetadataServicer(view, config).register(CallTable(server, callers=callers))
         fake = FakeNode(own, view, server, epochs)
         await server.start()
         await view.start()

@@ -8,7 +8,7 @@ once cannot be repaired.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from millstream_raft.directory import format_replacement
+from millstream_raft.directory import format_non_voting
 from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint, VoterReport
 from millstream_raft.raft_messages import LogEntry
 from tests.fakes.crash_files import CrashFiles
@@ -37,7 +37,7 @@ class _Bystander:
 def promised(schedule: "DiskLossSchedule", node: int, point: RecoveryPoint) -> CrashFiles:
     """Return the folder that the real replacement command creates."""
     files = CrashFiles()
-    format_replacement("/raft", "sim", node, schedule.cluster.ids, files, point)
+    format_non_voting("/raft", "sim", node, schedule.cluster.ids, files, point)
     return files
 
 

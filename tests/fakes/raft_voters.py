@@ -87,7 +87,7 @@ class Voters:
         )
         peers = [peer for peer in self.ids if peer != node]
         self.drivers[node] = RaftDriver(
-            self.cores[node], replica, self.queues[node], journal, snapshots, peers
+            self.cores[node], replica, self.queues[node], journal, snapshots
         )
         self.inboxes[node] = [PeerConnected(peer) for peer in peers]
 

@@ -58,6 +58,7 @@ CASES = {
     "AllocateProducerId": ({}, [("IDEMPOTENT_WRITE", "cluster")]),
     "FindCoordinator": (GROUP, [("DESCRIBE", G)]),
     "DescribeQuorum": ({}, SEE_CLUSTER),
+    "AlterQuorum": ({"change": "QUORUM_CHANGE_REMOVE", "node_id": 99}, ALTER_CLUSTER),
     "UnregisterNode": ({"node_id": 99}, ALTER_CLUSTER),
     "ElectLeaders": ({}, ALTER_CLUSTER),
     "AlterPartitionReassignments": ({}, ALTER_CLUSTER),

@@ -120,12 +120,18 @@ COMMANDS: Sequence[Command | Group] = (
     ),
     Group(
         "metadata",
-        "Inspect the metadata nodes.",
+        "Inspect and change the metadata nodes.",
         (
             Group(
                 "quorum",
-                "Inspect the Raft quorum of the metadata nodes.",
-                (Command("describe", "cluster:describe_quorum", Access.READ, ("show",)),),
+                "Inspect the Raft quorum of the metadata nodes, and change its voters.",
+                (
+                    Command("describe", "quorum:describe", Access.READ, ("show",)),
+                    Command("add", "quorum:add", Access.WRITE),
+                    Command("remove", "quorum:remove", Access.CONFIRM),
+                    Command("replace", "quorum:replace", Access.CONFIRM),
+                    Command("move", "quorum:move", Access.WRITE),
+                ),
             ),
         ),
     ),

@@ -23,6 +23,8 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
+# A change of the quorum waits for the new node, and then for the acknowledgements of the members.
+_ALTER_QUORUM_TRY_MS = 10_000
 # After these errors nothing was changed, and the request can be retried on any node.
 _DEFINITE_RETRIABLE = frozenset(
     {Reason.NOT_CONTROLLER, Reason.NODE_SHUTTING_DOWN, Reason.VERSION_CONFLICT}
@@ -145,6 +147,20 @@ class ControllerClient:
         )
         return response.version
 
+    async def alter_quorum(
+        self, request: pb.AlterQuorumRequest, timeout_ms: int, caller: Caller
+    ) -> pb.AlterQuorumResponse:
+        """Change the members of the quorum, which is safe to retry. Raises ServiceError."""
+        too_old = "the controller runs a release that cannot change the quorum: upgrade it first"
+        return await self._retrying(
+            lambda stub, seconds: forward(
+                stub.AlterQuorum, request, caller, seconds, if_unimplemented=too_old
+            ),
+            timeout_ms,
+            None,
+            try_timeout_ms=_ALTER_QUORUM_TRY_MS,
+        )
+
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:
         """Return the leader's description of the quorum. If the leader does not respond, prefer the
         description from a node that knows a leader. Raises ServiceError."""
@@ -162,7 +178,7 @@ class ControllerClient:
                 continue
             quorum = answer.quorum
             leader = next((one for one in quorum.nodes if one.node_id == quorum.leader_id), None)
-            if leader is not None and leader.address == address:
+            if leader is not None and leader.node_id == self._channels.node_id_at(address):
                 return answer
             # A voter remembers its leader until the next election, which needs a majority.
             if leader is not None and not leader.connected:
@@ -179,7 +195,10 @@ class ControllerClient:
         call: Callable[["pb_grpc.ControllerServiceAsyncStub", float], Coroutine[Any, Any, T]],
         timeout_ms: int,
         outcome: WriteOutcome | None,
+        *,
+        try_timeout_ms: int = 0,
     ) -> T:
+        try_timeout_ms = try_timeout_ms or self._config.try_timeout_ms
         deadline_ms = self._clock.monotonic_ms() + timeout_ms
         backoff = Backoff(
             self._config.reconnect_ms_min, self._config.reconnect_ms_max, self._random
@@ -194,7 +213,7 @@ class ControllerClient:
                     address,
                     call(
                         self._channels.stub(address),
-                        max(1, min(left_ms, self._config.try_timeout_ms)) / 1000,
+                        max(1, min(left_ms, try_timeout_ms)) / 1000,
                     ),
                 )
             except ServiceError as failure:

@@ -20,6 +20,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
+from millstream_raft.membership.members import membership_from
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage, ImageGapError
@@ -56,6 +57,8 @@ class ImageFollower:
         self._timeout_ms = config.image_timeout_ms
         self._call: grpc.aio.UnaryStreamCall[Any, Any] | None = None
         self._following: str | None = None
+        # The watches that have ended since the last image arrived.
+        self._failures = 0
         # Address to follow next; set while this node is leaving the current metadata node.
         self._next_address: str | None = None
 
@@ -76,14 +79,9 @@ class ImageFollower:
         backoff = Backoff(
             self._config.reconnect_ms_min, self._config.reconnect_ms_max, self._random
         )
-        addresses = self._channels.addresses
-        # Spread the nodes of a cluster over the metadata nodes. If this node is a metadata node, it
-        # tries itself first.
-        self._random.shuffle(addresses)
-        addresses.sort(key=lambda address: address != self._identity.address)
-        turn = 0
+        addresses = self._in_order_of_trying()
+        address = addresses[0]
         while True:
-            address = addresses[turn % len(addresses)]
             error = await self._follow_or_fail(address, backoff)
             level = (
                 _log.error
@@ -91,12 +89,28 @@ class ImageFollower:
                 else _log.info
             )
             level("no longer following the metadata", address=address, reason=str(error))
-            turn += 1
+            self._failures += 1
+            if self._failures > len(addresses):
+                self._channels.start_over()
+            if set(addresses) != set(self._channels.addresses):
+                addresses = self._in_order_of_trying()
             if self._next_address is not None:
-                turn = addresses.index(self._next_address)
-                self._next_address = None
+                address, self._next_address = self._next_address, None
             else:
+                turn = addresses.index(address) + 1 if address in addresses else 0
+                address = addresses[turn % len(addresses)]
                 await asyncio.sleep(backoff.next_ms() / 1000)
+
+    def _in_order_of_trying(self) -> list[str]:
+        """Spread the nodes of a cluster over the voters. A voter tries itself first."""
+        addresses = self._channels.addresses
+        self._random.shuffle(addresses)
+        return sorted(addresses, key=lambda address: address != self._identity.address)
+
+    def _take_membership(self, response: pb.WatchImageResponse, address: str) -> None:
+        is_news = self._channels.learn(membership_from(response.membership))
+        if not is_news and self._channels.node_id_at(address) not in self._channels.voters:
+            raise ServiceError(Reason.UNAVAILABLE, "the metadata node has missed its removal")
 
     async def _follow_or_fail(self, address: str, backoff: Backoff) -> ServiceError:
         """Follow one node until that fails, and return the error."""
@@ -140,6 +154,8 @@ class ImageFollower:
                 if not isinstance(response, pb.WatchImageResponse):
                     await raise_status(call)
                     return
+                if response.membership.voters:
+                    self._take_membership(response, address)
                 if not (response.image_chunk or response.image_complete):
                     self._followed.take_entries(response)
                     continue
@@ -151,6 +167,7 @@ class ImageFollower:
                     self._followed.take_snapshot(b"".join(chunks))
                     chunks = []
                     backoff.reset()
+                    self._failures = 0
                     self._timeout_ms = self._config.image_timeout_ms
                     # A node that does not announce pulses may stay silent for any time.
                     pulse_ms = response.pulse_interval_ms

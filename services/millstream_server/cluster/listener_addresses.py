@@ -36,7 +36,7 @@ def quorum_for(
         return quorum
     shown = public.DescribeQuorumResponse()
     shown.CopyFrom(quorum)
-    for voter in shown.nodes:
+    for voter in (*shown.nodes, *shown.learners):
         node = image.node(voter.node_id)
         address = grpc_address(node, listener) if node else no_address(voter.node_id, listener)
         voter.address = join_address(*address)

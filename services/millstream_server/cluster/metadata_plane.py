@@ -1,6 +1,6 @@
 """Protocols for access to the cluster's metadata, implemented by ``ClusterView``."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 from msgspec import Struct
@@ -21,6 +21,10 @@ class MetadataPlane(Protocol):
     def image(self) -> Image:
         """The newest image that this node knows. Its version never decreases, and is 0 until the
         first image arrives."""
+
+    @property
+    def voters(self) -> Mapping[int, str]:
+        """The address of each voter of the metadata quorum, as far as this node knows."""
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
         """Call ``subscriber`` on the event loop after every change of the image, in order.
@@ -67,6 +71,11 @@ class MetadataPlane(Protocol):
 
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:
         """The quorum as described by one of its nodes. Raises ServiceError UNAVAILABLE."""
+
+    async def alter_quorum(
+        self, request: pb.AlterQuorumRequest, timeout_ms: int, caller: Caller
+    ) -> pb.AlterQuorumResponse:
+        """Change the members of the quorum on the active controller. Raises ServiceError."""
 
 
 class NodePlane(MetadataPlane, Protocol):

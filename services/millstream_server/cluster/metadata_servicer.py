@@ -36,7 +36,7 @@ from millstream_server.runtime.rpc.access import (
     one_group,
     topics,
 )
-from millstream_server.runtime.rpc.audit import Audit, Names, listed
+from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
 from millstream_server.runtime.rpc.rows import Row, Service
@@ -48,15 +48,12 @@ _DEADLINE_MARGIN_MS = 50
 
 
 class MetadataServicer:
-    """The gRPC service. ``voters`` names the metadata nodes, which do not register."""
+    """The gRPC service."""
 
-    def __init__(
-        self, plane: MetadataPlane, config: ClusterConfig, voters: tuple[tuple[int, str], ...]
-    ) -> None:
+    def __init__(self, plane: MetadataPlane, config: ClusterConfig) -> None:
         self._plane = plane
         self._config = config
-        self._voters = voters
-        self._watches = WatchStreams(plane, config, voters)
+        self._watches = WatchStreams(plane, config)
 
     def register(self, table: CallTable) -> None:
         """Add the service to a table of calls."""
@@ -84,7 +81,7 @@ class MetadataServicer:
             version=image.version,
             controller_id=image.controller_id or None,
             controller_epoch=image.controller_epoch,
-            nodes=node_messages(image, self._voters, caller.listener.name),
+            nodes=node_messages(image, self._plane.voters.items(), caller.listener.name),
             loads=replica_listing.broker_loads(image) if request.include_loads else (),
         )
 
@@ -252,6 +249,14 @@ class MetadataServicer:
         quorum = (await self._plane.describe_quorum()).quorum
         return quorum_for(quorum, self._plane.image, caller.listener.name)
 
+    async def alter_quorum(
+        self, request: public.AlterQuorumRequest, caller: Caller
+    ) -> public.AlterQuorumResponse:
+        """Add, remove or move a member of the metadata quorum."""
+        self._check_in_touch()
+        forwarded = pb.AlterQuorumRequest(change=request)
+        return (await self._plane.alter_quorum(forwarded, self._left_ms(caller), caller)).result
+
     async def unregister_node(
         self, request: public.UnregisterNodeRequest, caller: Caller
     ) -> public.UnregisterNodeResponse:
@@ -370,6 +375,15 @@ def _target_node(request: Any, names: Names) -> dict[str, Any]:
     return {"target_node_id": request.node_id}
 
 
+def _quorum_change(request: public.AlterQuorumRequest, names: Names) -> dict[str, Any]:
+    change = public.QuorumChange.Name(request.change) if 0 <= request.change < 4 else "unknown"
+    return {
+        "change": change.removeprefix("QUORUM_CHANGE_").lower(),
+        "target_node_id": request.node_id,
+        "target_address": clipped(request.address),
+    }
+
+
 def _decommissioned(request: public.DecommissionBrokerRequest, names: Names) -> dict[str, Any]:
     return {"target_node_id": request.node_id, "cancel": request.cancel}
 
@@ -438,6 +452,13 @@ METADATA_SERVICE = Service(
     ),
     Row("FindCoordinator", MetadataServicer.find_coordinator, Operation.DESCRIBE, one_group),
     Row("DescribeQuorum", MetadataServicer.describe_quorum, Operation.DESCRIBE, always(CLUSTER)),
+    Row(
+        "AlterQuorum",
+        MetadataServicer.alter_quorum,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_quorum_change),
+    ),
     Row(
         "UnregisterNode",
         MetadataServicer.unregister_node,

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -12,6 +12,7 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_raft.membership.members import Membership
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient
 from millstream_server.cluster.followed_image import FollowedImage
@@ -31,8 +32,8 @@ _POLL_S = 0.02
 
 
 class ClusterView:
-    """Implements ``NodePlane``. ``bootstrap`` names the metadata nodes as (node id,
-    "host:port")."""
+    """Implements ``NodePlane``. ``bootstrap`` names the metadata nodes for the first contact, as
+    (node id, "host:port"). See ``MetadataChannels`` for ``stored_voters`` and ``store_voters``."""
 
     def __init__(
         self,
@@ -44,6 +45,8 @@ class ClusterView:
         config: ClusterConfig | None = None,
         registration: NodeRegistration | None = None,
         dial: Dial = dial_plaintext,
+        stored_voters: Membership | None = None,
+        store_voters: Callable[[Membership], None] = lambda _: None,
     ) -> None:
         """Build the view without starting it. Without ``registration``, the view follows the image
         but has no session, which suits nodes that have only the metadata role. Raises ValueError
@@ -54,8 +57,7 @@ class ClusterView:
         self._identity = identity
         self._config = config
         self._clock = clock
-        self.bootstrap = tuple(bootstrap)
-        self._channels = MetadataChannels(bootstrap, dial)
+        self._channels = MetadataChannels(bootstrap, dial, stored_voters, store_voters)
         self._followed = FollowedImage(config.version_waiters_max)
         self._client = ControllerClient(self._channels, config, clock, random)
         self._requests = RequestSessions(self._client, config.request_sessions_max)
@@ -82,6 +84,11 @@ class ClusterView:
     def image(self) -> Image:
         """See ``MetadataPlane``."""
         return self._followed.image
+
+    @property
+    def voters(self) -> Mapping[int, str]:
+        """See ``MetadataPlane``."""
+        return self._channels.voters
 
     @property
     def node_epoch(self) -> int:
@@ -133,6 +140,12 @@ class ClusterView:
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:
         """See ``MetadataPlane``."""
         return await self._client.describe_quorum()
+
+    async def alter_quorum(
+        self, request: pb.AlterQuorumRequest, timeout_ms: int, caller: Caller
+    ) -> pb.AlterQuorumResponse:
+        """See ``MetadataPlane``."""
+        return await self._client.alter_quorum(request, timeout_ms, caller)
 
     def in_touch(self) -> bool:
         """See ``MetadataPlane``."""

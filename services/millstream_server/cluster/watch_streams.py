@@ -22,12 +22,9 @@ _CHECKS_MAX = 20
 class WatchStreams:
     """Serves the streams, and closes them when this node cannot reach the quorum."""
 
-    def __init__(
-        self, plane: MetadataPlane, config: ClusterConfig, voters: tuple[tuple[int, str], ...]
-    ) -> None:
+    def __init__(self, plane: MetadataPlane, config: ClusterConfig) -> None:
         self._plane = plane
         self._config = config
-        self._voters = voters
         # Maps the future that closes each stream to the number of failed checks that the stream
         # still tolerates.
         self._checks_left: dict[asyncio.Future[ServiceError], int] = {}
@@ -53,7 +50,7 @@ class WatchStreams:
         watch = ClusterWatch(
             request.topics,
             all_topics=request.all_topics,
-            voters=self._voters,
+            voters=tuple(self._plane.voters.items()),
             access=access,
             listener=listener,
         )

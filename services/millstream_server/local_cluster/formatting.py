@@ -16,8 +16,9 @@ from millstream_server.node.format import (
     inspector_of,
 )
 from millstream_server.node.joining import commit_entry
+from millstream_server.node.new_member import format_new_member
 from millstream_server.node.replace_disk import replace_disk
-from millstream_server.node.voter_reports import report_voters
+from millstream_server.node.voter_reports import report_voters, with_current_voters
 from millstream_server.runtime.system.production import SystemFiles
 
 
@@ -32,7 +33,20 @@ def replace_lost_disk(config: NodeConfig) -> FolderIdentity:
     """Format ``config.data_dir`` for a metadata node that lost its disk. Like
     ``format_data_folder``, it raises AlreadyFormattedError or DataFolderError, and runs its own
     event loop."""
-    return asyncio.run(replace_disk(config, SystemFiles(), report_voters, commit_entry))
+
+    async def run() -> FolderIdentity:
+        current = (
+            await with_current_voters(config) if "metadata" in config.process_roles else config
+        )
+        return await replace_disk(current, SystemFiles(), report_voters, commit_entry)
+
+    return asyncio.run(run())
+
+
+def format_for_joining(config: NodeConfig) -> FolderIdentity:
+    """Format ``config.data_dir`` for a metadata node that will be added to a running quorum. It
+    raises and runs like ``format_data_folder``."""
+    return asyncio.run(format_new_member(config, SystemFiles(), report_voters, commit_entry))
 
 
 def format_nodes(plan: ClusterPlan) -> None:

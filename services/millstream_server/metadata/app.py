@@ -17,12 +17,14 @@ from millstream_raft.interfaces import FailStop
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.transport import CHANNEL_OPTIONS, RaftServicer
+from millstream_server.metadata.candidates import inspector
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_liveness import NodeLiveness
 from millstream_server.metadata.partition_upkeep import PartitionUpkeep
+from millstream_server.metadata.quorum_changes import QuorumChanges
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE, ControllerServicer
 from millstream_server.metadata.version_upgrade import VersionUpgrade
@@ -79,6 +81,7 @@ def quorum_on_disk(
             random=random,
             config=raft_config,
             channel_factory=lambda peer, address: dial(peer, address, CHANNEL_OPTIONS),
+            advertised=identity.reachable_address,
             version=identity.version,
             metadata_versions=own_report(config.metadata_version_max),
             fail_stop=fail_stop,
@@ -100,6 +103,7 @@ class MetadataApp:
         random: random.Random,
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,
+        dial: Dial = dial_plaintext,
     ) -> None:
         """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
@@ -140,8 +144,8 @@ class MetadataApp:
             self.liveness,
             self._watchers,
             self.consensus,
-            config,
-            identity.cluster_id,
+            QuorumChanges(self.controller, self.consensus, config, clock, inspector(dial)),
+            identity,
             self._versions,
         )
         self._metrics.read_from(
@@ -160,9 +164,9 @@ class MetadataApp:
     def _version_limits(self) -> list[VersionLimit]:
         own = own_report(self._config.metadata_version_max)
         voters = {**self.consensus.metadata_versions, self.consensus.node_id: own}
-        voter_ids = (node_id for node_id, _ in self._config.voters)
+        member_ids = self.consensus.membership.members
         sessions = self.liveness.metadata_versions()
-        return version_limits(self.controller.image, voter_ids, voters, sessions)
+        return version_limits(self.controller.image, member_ids, voters, sessions)
 
     async def open(self) -> None:
         """Nothing to do before the port is served: the consensus loads its files in ``start``."""
@@ -179,11 +183,11 @@ class MetadataApp:
         self.liveness.start()
         self.upkeep.start()
 
-    async def wait_until_voting(self, version: int) -> None:
-        """Return once this node has this metadata version and is a voting member. A rolling restart
-        then stops the next node, and needs this node's vote. A node votes immediately unless it
-        joined late or lost its disk."""
-        while (  # noqa: ASYNC110 - there is no event for the end of the non-voting time
+    async def wait_until_voting(self, version: int, is_voter: Callable[[], bool]) -> None:
+        """Return once this node has this metadata version and may vote, or is not a voter. A
+        rolling restart then stops the next node, and needs this node's vote. A voter votes
+        immediately unless it joined late or lost its disk."""
+        while is_voter() and (  # noqa: ASYNC110 - there is no event for the end of that time
             self.controller.image.version < version or self.consensus.status().non_voting_until
         ):
             await asyncio.sleep(_POLL_S)

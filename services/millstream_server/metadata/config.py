@@ -10,7 +10,7 @@ from millstream_protocol.errors import ServiceError
 class MetadataConfig(Struct, frozen=True):
     """Settings of a metadata node. They should be the same on all metadata nodes of a cluster."""
 
-    # The quorum: (node id, "host:port"), the same list on every node.
+    # The configured metadata nodes, as (node id, "host:port").
     voters: tuple[tuple[int, str], ...]
     # Time without a heartbeat after which a node is fenced, unless its registration asks for
     # another one. A longer timeout delays failover; a shorter one fences nodes during garbage
@@ -27,6 +27,8 @@ class MetadataConfig(Struct, frozen=True):
     heartbeat_gather_ms: int = 100
     # The outcome of a proposal that is not committed within this time is unknown.
     proposal_timeout_ms: int = 5_000
+    # How long a change of the quorum waits for the members to acknowledge a new entry.
+    member_response_ms: int = 3_000
     # How often a write is decided again because the image changed before its commit.
     conflict_retries_max: int = 10
     # Most writes that may wait for their decision; more are rejected with THROTTLED.
@@ -83,7 +85,3 @@ class MetadataConfig(Struct, frozen=True):
             topic_config.validate(self.defaults.topic_configs)
         except ServiceError as error:
             raise ValueError(f"defaults.topic_configs: {error.message}") from None
-
-    def address_of(self, node_id: int | None) -> str | None:
-        """Address of a metadata node; None for other nodes."""
-        return dict(self.voters).get(node_id) if node_id is not None else None

@@ -102,8 +102,7 @@ class Controller:
         metadata = {}
         # A leader that is not active yet cannot help the caller any better than other nodes.
         if leader_id is not None and leader_id != self._consensus.node_id:
-            address = self._config.address_of(leader_id)
-            if address is not None:
+            if address := self._consensus.membership.members.get(leader_id):
                 metadata = {"leader_id": str(leader_id), "leader_address": address}
         return ServiceError(
             Reason.NOT_CONTROLLER,

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncGenerator, Callable
 
 from millstream_metadata.image import Image
 from millstream_metadata.image_codec import encode_image, image_chunks
@@ -63,7 +63,9 @@ class ImageWatchers:
         for watcher in tuple(self._watchers):
             self._drop(watcher, reason)
 
-    async def watch(self, newest: Callable[[], Image]) -> AsyncIterator[pb.WatchImageResponse]:
+    async def watch(
+        self, newest: Callable[[], Image]
+    ) -> AsyncGenerator[pb.WatchImageResponse, None]:
         """Yields the image, then everything published from now on, and a pulse whenever nothing was
         published for a while. ``newest`` returns the published image.
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import aclosing
 from typing import Any
 
 import grpc
@@ -10,12 +11,15 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2
 from millstream_raft.consensus import Consensus
+from millstream_raft.membership.members import membership_message
 from millstream_raft.transport import RaftServicer
 from millstream_server.cluster.public_messages import hydrate_reply
-from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
+from millstream_server.metadata.quorum_changes import QuorumChanges
+from millstream_server.metadata.quorum_description import quorum_message
+from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.requests import PUBLIC_PACKAGE, unknown_field
@@ -31,8 +35,8 @@ class ControllerServicer:
         liveness: NodeLiveness,
         watchers: ImageWatchers,
         consensus: Consensus,
-        config: MetadataConfig,
-        cluster_id: str,
+        changes: QuorumChanges,
+        identity: NodeIdentity,
         versions: Callable[[], Mapping[int, str]],
     ) -> None:
         """``versions`` returns the known software versions of the metadata nodes."""
@@ -40,8 +44,8 @@ class ControllerServicer:
         self._liveness = liveness
         self._watchers = watchers
         self._consensus = consensus
-        self._config = config
-        self._cluster_id = cluster_id
+        self._changes = changes
+        self._identity = identity
         self._versions = versions
 
     async def node_session(self, stream: Stream, caller: Caller) -> None:
@@ -72,14 +76,23 @@ class ControllerServicer:
     async def watch_image(
         self, request: pb.WatchImageRequest, caller: Caller
     ) -> AsyncIterator[pb.WatchImageResponse]:
-        """Yield a snapshot of the metadata, and then each change of it."""
+        """Yield a snapshot of the metadata, and then each change of it or of the membership."""
         cluster_id = self._controller.image.cluster_id
         if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
             raise ServiceError(
                 Reason.CLUSTER_MISMATCH, f"this is the metadata of cluster {cluster_id}"
             )
-        async for response in self._watchers.watch(lambda: self._controller.image):
-            yield response
+        consensus, sent = self._consensus, None
+        async with aclosing(self._watchers.watch(lambda: self._controller.image)) as responses:
+            async for response in responses:
+                committed = consensus.committed_membership
+                if consensus.node_id not in consensus.membership.voters:
+                    # This node's image may never change again, but it can point to the voters.
+                    yield pb.WatchImageResponse(membership=membership_message(committed))
+                    raise ServiceError(Reason.UNAVAILABLE, "the metadata node is not a voter")
+                if committed != sent:
+                    response.membership.CopyFrom(membership_message(sent := committed))
+                yield response
 
     async def read_barrier(
         self, request: pb.ReadBarrierRequest, caller: Caller
@@ -99,32 +112,29 @@ class ControllerServicer:
         self, request: pb.DescribeQuorumRequest, caller: Caller
     ) -> pb.DescribeQuorumResponse:
         """Return this node's view of the quorum."""
-        status = self._consensus.status()
-        response = pb.DescribeQuorumResponse(
-            cluster_id=self._cluster_id,
-            last_index=status.last_index,
-            unheard_node_ids=sorted(status.unseen),
-        )
-        quorum = response.quorum
-        if status.leader_id is not None:
-            quorum.leader_id = status.leader_id
-        quorum.term = status.term
-        quorum.commit_index = status.commit_index
+        consensus = self._consensus
+        status, membership = consensus.status(), consensus.membership
+        quorum = quorum_message(status, membership, self._versions())
         quorum.metadata_version = self._controller.image.metadata_version
         quorum.metadata_version_held_back_by.extend(map(str, self._controller.version_limits()))
-        versions = self._versions()
-        for node_id, address in sorted(self._config.voters):
-            node = quorum.nodes.add(node_id=node_id, address=address)
-            voter = status.voters.get(node_id)
-            node.connected = node_id == status.node_id or (voter is not None and voter.is_up)
-            if node_id == status.node_id:
-                node.last_index = status.last_index
-            elif voter is not None and status.is_leader:
-                node.last_index = voter.match_index
-            if status.is_leader and node.HasField("last_index"):
-                node.lag = max(0, status.last_index - node.last_index)
-            node.version = versions.get(node_id, "")
-        return response
+        return pb.DescribeQuorumResponse(
+            quorum=quorum,
+            cluster_id=self._identity.cluster_id,
+            last_index=status.last_index,
+            unheard_node_ids=sorted(status.unseen),
+            membership=membership_message(membership),
+            initial_voter_ids=sorted(consensus.initial_voter_ids),
+            node_id=status.node_id,
+            advertised_address=self._identity.reachable_address,
+        )
+
+    async def alter_quorum(
+        self, request: pb.AlterQuorumRequest, caller: Caller
+    ) -> pb.AlterQuorumResponse:
+        """Add, remove or move a member of the quorum."""
+        if sentence := unknown_field(request.change):
+            raise ServiceError(Reason.UNSUPPORTED, sentence)
+        return pb.AlterQuorumResponse(result=await self._changes.alter(request.change))
 
 
 def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
@@ -169,6 +179,7 @@ CONTROLLER_SERVICE = Service(
     _internal("ReadBarrier", ControllerServicer.read_barrier),
     _internal("Execute", ControllerServicer.execute),
     _internal("DescribeQuorum", ControllerServicer.describe_quorum),
+    _internal("AlterQuorum", ControllerServicer.alter_quorum),
 )
 RAFT_SERVICE = Service(
     raft_pb2.DESCRIPTOR.services_by_name["RaftService"],

@@ -246,8 +246,9 @@ class NodeConfig(BaseModel):
     controller_quorum_voters: tuple[str, ...] = _key(
         "controller.quorum.voters",
         (),
-        "The metadata nodes, each as id@host:port. Use the same value on every node. Empty: only "
-        "this node.",
+        "The metadata nodes, each as id@host:port. A new cluster needs the same value on every "
+        "node. After a change of the voters, it serves only for a node's first contact. Empty: "
+        "only this node.",
     )
     cluster_id: str = _key(
         "cluster.id",
@@ -594,11 +595,7 @@ class NodeConfig(BaseModel):
                 "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms, "
                 "or one lost heartbeat fences the node"
             )
-        if "metadata" in self.process_roles and self.voters and self.node_id not in self.voters:
-            raise ValueError(
-                f"node {self.node_id} has the role metadata but is not in controller.quorum.voters"
-            )
-        if "metadata" not in self.process_roles and not self.voters:
+        if not self.voters and "metadata" not in self.process_roles:
             raise ValueError(
                 "set controller.quorum.voters: nodes without the role metadata need it"
             )

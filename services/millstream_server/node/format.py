@@ -15,7 +15,7 @@ from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.joining import Admission, ask_for_admission
 from millstream_server.node.node_dial import dial_of
-from millstream_server.node.voter_reports import describe_quorum_at
+from millstream_server.node.voter_reports import describe_quorum_at, without
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.system.interfaces import Files
 
@@ -49,6 +49,7 @@ async def format_folder(
                 f"{folder.path} is already formatted for node {found.node_id} "
                 f"of cluster {found.cluster_id}"
             )
+        _check_is_voter(config)
         identity = FolderIdentity(_cluster_id(config, new_cluster_id), config.node_id)
         if "metadata" in config.process_roles:
             await _format_metadata(folder, config, identity, files, inspect_peers, admission)
@@ -69,7 +70,7 @@ async def _format_metadata(
     admission: Admission,
 ) -> None:
     voters = config.voters
-    others = {node_id: address for node_id, address in voters.items() if node_id != config.node_id}
+    others = without(voters, config.node_id)
     if is_formatted(folder.metadata_path, files):
         return  # an earlier attempt was interrupted after this step
     path, cluster_id = folder.metadata_path, identity.cluster_id
@@ -80,16 +81,28 @@ async def _format_metadata(
             format_node(path, cluster_id, config.node_id, ids, files, peer_logs)
         except PeerHasLog:
             point = await admission(config, identity)
-            format_late_voter(path, cluster_id, config.node_id, ids, files, point)
+            initial = point.initial_voter_ids or ids
+            format_late_voter(path, cluster_id, config.node_id, initial, files, point)
     except RaftDirectoryError as error:
         raise DataFolderError(str(error)) from None
+
+
+def _check_is_voter(config: NodeConfig) -> None:
+    if "metadata" in config.process_roles and config.voters and config.node_id not in config.voters:
+        raise DataFolderError(
+            f"node {config.node_id} has the role metadata but is not in controller.quorum.voters. "
+            "To add it to a running cluster, pass --join"
+        )
 
 
 def _cluster_id(config: NodeConfig, new_cluster_id: Callable[[], str]) -> str:
     if config.cluster_id:
         return config.cluster_id
     if len(config.voters) > 1 or "metadata" not in config.process_roles:
-        raise DataFolderError("set cluster.id to the same value on every node of the cluster")
+        raise DataFolderError(
+            "set cluster.id to the same value on every node of the cluster. To add a metadata node "
+            "to a running cluster, pass --join"
+        )
     return new_cluster_id()
 
 

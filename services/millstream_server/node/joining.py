@@ -16,7 +16,12 @@ from millstream_raft.late_voter import KnownVoter, admission
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_of
-from millstream_server.node.voter_reports import VoterReporter, report_voters
+from millstream_server.node.voter_reports import (
+    VoterReporter,
+    report_voters,
+    with_current_voters,
+    without,
+)
 from millstream_server.runtime.network.channels import Dial
 
 #: Long enough for an election, or for another node to restart.
@@ -33,7 +38,7 @@ EntryCommitter = Callable[[Mapping[int, str], Dial], Awaitable[bool]]
 
 async def ask_for_admission(config: NodeConfig, identity: FolderIdentity) -> RecoveryPoint:
     """Ask the other metadata nodes over the network. Raises DataFolderError."""
-    return await join_late(config, identity, commit_entry, report_voters)
+    return await join_late(await with_current_voters(config), identity, commit_entry, report_voters)
 
 
 async def join_late(
@@ -46,7 +51,7 @@ async def join_late(
 ) -> RecoveryPoint:
     """The point in the log from which the configured node starts. Retries for ``retry_s`` seconds.
     Raises DataFolderError."""
-    others = {node_id: at for node_id, at in config.voters.items() if node_id != config.node_id}
+    others = without(config.voters, config.node_id)
     dial = dial_of(config)
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + retry_s

@@ -33,6 +33,7 @@ from millstream_server.node.data_folder import DataFolder, DataFolderError, Fold
 from millstream_server.node.node_dial import dial_with
 from millstream_server.node.ports import BindError, Certificates, Ports
 from millstream_server.node.security_warnings import security_warnings
+from millstream_server.node.voters_file import VotersFile
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
@@ -92,6 +93,7 @@ class Node:
         self._metrics = CollectorRegistry()
         register_process_metrics(self._metrics)
         self._folder = DataFolder(config.data_dir, files)
+        self._voters_file = VotersFile(self._folder.path, files)
         self._ready = False
         self._started = False
         self._admin = AdminServer(
@@ -160,7 +162,7 @@ class Node:
         assert self._view is not None
         await self._take_part(self._view)
         if self._metadata is not None:
-            await self._metadata.wait_until_voting(await self._newest_version(self._view))
+            await self._wait_until_voting(self._metadata, self._view)
         await self._server.set_serving(*self._services)
         began_ms = self._clock.monotonic_ms()
         limit_ms = self._config.ready_timeout_ms
@@ -195,6 +197,17 @@ class Node:
             # If the previous process still has a session, the node id is free after its timeout.
             try_ms = self._config.broker_session_timeout_ms + _REGISTRATION_TRY_MS
             await self._try(view.wait_registered(timeout_ms=try_ms))
+
+    async def _wait_until_voting(self, metadata: MetadataApp, view: ClusterView) -> None:
+        node_id = self._config.node_id
+        version = await self._newest_version(view)
+        await metadata.wait_until_voting(version, lambda: node_id in view.voters)
+        if node_id not in view.voters:
+            _log.warning(
+                "this node has the role metadata but is not a voter: add it with 'millstream "
+                "metadata quorum add', or remove the role",
+                voters=sorted(view.voters),
+            )
 
     async def _newest_version(self, view: ClusterView) -> int:
         """A metadata version, from the leader, with every change acknowledged before this call."""
@@ -319,7 +332,8 @@ class Node:
         assert self._ports is not None
         assert self._certificates is not None
         listener = self._ports.own_address
-        voters = tuple((config.voters or {config.node_id: listener}).items())
+        alone = {config.node_id: identity.reachable_address or listener}
+        voters = tuple((config.voters or alone).items())
         dial_others = dial_with(config.node_id, self._certificates.of_node, self._secret)
         dial = dialling_itself_at(listener, config.node_id, dial_others)
         if "metadata" in identity.roles:
@@ -337,7 +351,7 @@ class Node:
                 dial=dial,
                 fail_stop=self._fail_stop,
             )
-            self._metadata = MetadataApp(metadata_config, identity, quorum, **ports)
+            self._metadata = MetadataApp(metadata_config, identity, quorum, dial=dial, **ports)
         registration = NodeRegistration() if "coordinator" in identity.roles else None
         if "broker" in identity.roles:
             from millstream_server.broker.app import BrokerApp
@@ -362,6 +376,8 @@ class Node:
             config=cluster_config,
             registration=registration,
             dial=dial,
+            stored_voters=self._voters_file.read(),
+            store_voters=self._voters_file.store,
         )
         server.table.gate = self._guard = Guard(
             self._security_config, self._view, self._clock, self._metrics, self._jwts
@@ -371,7 +387,7 @@ class Node:
         if identity.listeners and registration is not None:
             self._listener_warnings = ListenerWarnings(self._view, identity.listeners)
         self._security = SecurityServicer(self._view, self._guard, self._clock)
-        self._public_metadata = MetadataServicer(self._view, cluster_config, voters)
+        self._public_metadata = MetadataServicer(self._view, cluster_config)
         if self._broker is not None:
             self._broker.attach(self._view)
         if "coordinator" in identity.roles:
@@ -483,6 +499,7 @@ class Node:
             self._public_metadata.stop()
         if self._view is not None:
             await self._view.stop()
+            await self._voters_file.close()
         if self._metadata is not None:
             await self._metadata.stop()
         if self._ports is not None and self._ports.grpc is not None:

@@ -7,7 +7,7 @@ nothing depends on the lost disk. ``millstream_raft/disk_recovery.py`` explains 
 
 import asyncio
 
-from millstream_raft.directory import format_replacement, is_formatted
+from millstream_raft.directory import format_non_voting, is_formatted
 from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
 from millstream_server.node.config import NodeConfig
@@ -15,7 +15,7 @@ from millstream_server.node.data_folder import DataFolder, DataFolderError, Fold
 from millstream_server.node.format import AlreadyFormattedError
 from millstream_server.node.joining import EntryCommitter
 from millstream_server.node.node_dial import dial_of
-from millstream_server.node.voter_reports import VoterReporter
+from millstream_server.node.voter_reports import VoterReporter, without
 from millstream_server.runtime.system.interfaces import Files
 
 #: Long enough for an election to finish.
@@ -43,11 +43,11 @@ async def replace_disk(
                 f"{folder.metadata_path} already has data: if it is corrupt, move it away first"
             )
         point = await _recovery_point(config, identity, report_voters, commit_entry, retry_s)
-        format_replacement(
+        format_non_voting(
             folder.metadata_path,
             identity.cluster_id,
             identity.node_id,
-            config.voters,
+            point.initial_voter_ids or config.voters,
             files,
             point,
         )
@@ -86,7 +86,7 @@ async def _recovery_point(
     commit_entry: EntryCommitter,
     retry_s: float,
 ) -> RecoveryPoint:
-    others = {node_id: at for node_id, at in config.voters.items() if node_id != config.node_id}
+    others = without(config.voters, config.node_id)
     dial = dial_of(config)
     lost = LostDisk(identity.cluster_id, identity.node_id, frozenset(others))
     loop = asyncio.get_running_loop()

@@ -8,6 +8,10 @@ import grpc
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_raft.disk_recovery import VoterReport
+from millstream_raft.membership.members import membership_from
+from millstream_server.node.config import NodeConfig
+from millstream_server.node.data_folder import DataFolderError
+from millstream_server.node.node_dial import dial_of
 from millstream_server.runtime.network.channels import Dial
 
 _TIMEOUT_S = 2.0
@@ -49,5 +53,44 @@ async def report_voters(voters: Mapping[int, str], dial: Dial) -> Mapping[int, V
             last_index=answer.last_index,
             connected=frozenset(node.node_id for node in quorum.nodes if node.connected),
             unseen=frozenset(answer.unheard_node_ids),
+            membership=membership_from(answer.membership) if answer.membership.voters else None,
+            initial_voter_ids=frozenset(answer.initial_voter_ids),
         )
     return reports
+
+
+def without(voters: Mapping[int, str], node_id: int) -> dict[int, str]:
+    """The voters other than one node."""
+    return {one: address for one, address in voters.items() if one != node_id}
+
+
+async def find_voters(config: NodeConfig, report: VoterReporter, dial: Dial) -> Mapping[int, str]:
+    """Ask the configured nodes for the voters, then ask those, and so on. Returns the voters of the
+    newest membership, or the configured ones if no node reports a membership."""
+    voters, index = config.voters, -1
+    while True:
+        reports = await report(without(voters, config.node_id), dial)
+        found = [one.membership for one in reports.values() if one.membership]
+        newest = max(found, key=lambda one: one.index, default=None)
+        if newest is None or newest.index <= index:
+            return voters
+        # Keep the addresses that work. The initial voters have the configured ones.
+        kept = {one: voters[one] for one in reports} if newest.index else config.voters
+        voters = {one: kept.get(one, address) for one, address in newest.voters.items()}
+        voters, index = {one: address for one, address in voters.items() if address}, newest.index
+
+
+async def with_current_voters(config: NodeConfig) -> NodeConfig:
+    """Return the configuration of a voter with the current voters in place of the configured ones.
+    Raises DataFolderError if the node is not a voter."""
+    voters = await find_voters(config, report_voters, dial_of(config))
+    if voters == config.voters:
+        return config
+    if config.node_id not in voters:
+        raise DataFolderError(
+            f"node {config.node_id} is not a voter of the running cluster, whose voters are "
+            f"{', '.join(map(str, sorted(voters)))}. To add it, run 'millstream format --join' "
+            "(docs/growing.md)"
+        )
+    listed = tuple(f"{node_id}@{address}" for node_id, address in voters.items())
+    return config.model_copy(update={"controller_quorum_voters": listed})

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from millstream_metadata.image import NamedListener
+from millstream_server.runtime.network.addresses import EVERYWHERE
 
 ROLES = frozenset({"broker", "metadata", "coordinator"})
 
@@ -36,6 +37,11 @@ class NodeIdentity(Struct, frozen=True):
         """``host:port`` in the format of gRPC."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
+
+    @property
+    def reachable_address(self) -> str:
+        """``address``, or an empty string if it names all interfaces instead of a host."""
+        return "" if self.host in EVERYWHERE else self.address
 
     def validate(self) -> None:
         """Raise a ValueError that names the invalid field, if there is one."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_raft.directory import format_node, format_replacement
+from millstream_raft.directory import format_node, format_non_voting
 from millstream_raft.directory_errors import DirectoryDamaged
 from millstream_raft.disk_recovery import RecoveryPoint
 from tests.fakes.crash_files import CrashFiles
@@ -106,7 +106,7 @@ def test_silent_voter_elects_nobody_before_it_holds_everything():
     def promising(cluster: Cluster) -> CrashFiles:
         files = CrashFiles()
         point = RecoveryPoint(A, cluster[A].term, cluster[A].last_index)
-        format_replacement("/raft", "sim", C, cluster.ids, files, point)
+        format_non_voting("/raft", "sim", C, cluster.ids, files, point)
         return files
 
     cluster = lagging_and_amnesiac(promising)
@@ -121,7 +121,7 @@ def test_silence_survives_a_restart_and_ends_when_everything_is_there():
     cluster = cluster_that_knows(5)
     files = CrashFiles()
     point = RecoveryPoint(A, cluster[A].term, cluster[A].last_index)
-    format_replacement("/raft", "sim", C, cluster.ids, files, point)
+    format_non_voting("/raft", "sim", C, cluster.ids, files, point)
     restart(cluster, C, files)
     restart(cluster, C, cluster[C].files.after_power_loss())
     assert cluster[C].core.non_voting_until == point.index
@@ -143,7 +143,7 @@ def test_silence_ends_behind_a_snapshot_too():
     cluster.step()
     files = CrashFiles()
     point = RecoveryPoint(A, cluster[A].term, cluster[A].last_index)
-    format_replacement("/raft", "sim", C, cluster.ids, files, point)
+    format_non_voting("/raft", "sim", C, cluster.ids, files, point)
     restart(cluster, C, files)
     cluster.step(rounds=12)
     assert cluster[C].core.non_voting_until == 0

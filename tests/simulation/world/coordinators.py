@@ -41,7 +41,7 @@ class CoordinatorMachine(Machine):
             registration=NodeRegistration(),
             dial=dial,
         )
-        public = MetadataServicer(view, world.settings.cluster, world.voters)
+        public = MetadataServicer(view, world.settings.cluster)
         app = CoordinatorApp(
             world.settings.coordinator,
             identity,

@@ -290,7 +290,7 @@ class BrokerMachine(Machine):
             registration=app.registration,
             dial=dial,
         )
-        public = MetadataServicer(view, world.settings.cluster, world.voters)
+        public = MetadataServicer(view, world.settings.cluster)
         app.attach(view)
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
@@ -362,7 +362,7 @@ class MetadataMachine(Machine):
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
             self.consensus = ModelConsensus(
-                world.quorum, process, self.node_id, judged, version_max
+                world.quorum, process, self.node_id, judged, version_max, dict(world.voters)
             )
             return self.consensus
 

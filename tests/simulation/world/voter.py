@@ -17,6 +17,7 @@ from millstream_raft.consensus import (
     StateMachine,
     VoterStatus,
 )
+from millstream_raft.membership.members import Membership
 from tests.simulation.world.process import Process
 from tests.simulation.world.quorum import Quorum
 
@@ -34,7 +35,12 @@ class ModelConsensus:
         node_id: int,
         machine: StateMachine,
         metadata_version_max: int = 0,
+        addresses: Mapping[int, str] | None = None,
     ) -> None:
+        # The simulated voters never change. ``make raft-fuzz`` covers changes of the membership.
+        voters = addresses or dict.fromkeys(quorum.voter_ids, "")
+        self.membership = self.committed_membership = Membership(0, voters)
+        self.initial_voter_ids = frozenset(voters)
         self._metadata_version_max = metadata_version_max
         self._quorum = quorum
         self._process = process

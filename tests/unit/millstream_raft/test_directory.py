@@ -36,27 +36,26 @@ def test_formatted_folder_belongs_to_its_node():
     files = formatted().after_power_loss()
     assert is_formatted("/raft", files)
     assert read_identity("/raft", files) == IDENTITY
-    check_directory("/raft", IDENTITY, files)
+    check_directory("/raft", "cluster", 1, files)
 
 
 def test_empty_folder_is_refused():
     files = CrashFiles()
     files.make_directory("/raft")
     with pytest.raises(NotFormatted, match="replace-lost-disk"):
-        check_directory("/raft", IDENTITY, files)
+        check_directory("/raft", "cluster", 1, files)
 
 
 @pytest.mark.parametrize(
     ("expected", "message"),
     [
-        (RaftIdentity("other", 1, frozenset((1, 2, 3))), "belongs to cluster cluster"),
-        (RaftIdentity("cluster", 2, frozenset((1, 2, 3))), "belongs to node 1"),
-        (RaftIdentity("cluster", 1, frozenset((1, 2, 4))), r"voters \[1, 2, 3\]"),
+        (("other", 1), "belongs to cluster cluster"),
+        (("cluster", 2), "belongs to node 1"),
     ],
 )
 def test_foreign_folder_is_refused(expected, message):
     with pytest.raises(ForeignDirectory, match=message):
-        check_directory("/raft", expected, formatted())
+        check_directory("/raft", *expected, formatted())
 
 
 def test_newer_folder_is_refused():
@@ -65,14 +64,14 @@ def test_newer_folder_is_refused():
     content[8] = 9
     files.change("/raft/identity", bytes(content))
     with pytest.raises(NewerFormat, match="format 9"):
-        check_directory("/raft", IDENTITY, files)
+        check_directory("/raft", "cluster", 1, files)
 
 
 def test_damaged_identity_is_refused():
     files = formatted()
     files.change("/raft/identity", files.content("/raft/identity")[:-1])
     with pytest.raises(DirectoryDamaged, match=r"/raft/identity has .* must not join the quorum"):
-        check_directory("/raft", IDENTITY, files)
+        check_directory("/raft", "cluster", 1, files)
 
 
 def test_used_folder_is_not_formatted_again():
@@ -118,5 +117,5 @@ def test_crash_at_every_operation_leaves_a_folder_that_can_be_formatted():
         for found in (files.after_power_loss(), files.after_kill()):
             if not is_formatted("/raft", found):
                 format_node("/raft", "cluster", 1, (1, 2, 3), found)
-            check_directory("/raft", IDENTITY, found)
+            check_directory("/raft", "cluster", 1, found)
             assert Journal("/raft", found, stop_node).last_index == 1

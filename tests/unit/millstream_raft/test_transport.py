@@ -7,6 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.transport import Channel
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.raft_config import RaftConfig
@@ -40,6 +41,13 @@ class Heard:
         self.messages: asyncio.Queue[tuple[int, Envelope]] = asyncio.Queue()
         self.connections: asyncio.Queue[tuple[int, bool]] = asyncio.Queue()
 
+    def check_caller(self, hello: wire.RaftHello) -> None:
+        if hello.from_node_id not in (2, 3):
+            raise ServiceError(Reason.PERMISSION_DENIED, "not a member")
+
+    def callers_changed(self) -> None:
+        pass
+
     def message_arrived(self, sender: int, envelope: Envelope) -> None:
         self.messages.put_nowait((sender, envelope))
 
@@ -69,7 +77,7 @@ class Receiver:
     def __init__(self, callers: Callers | None = None, port: int = 0) -> None:
         self.heard = Heard()
         self.server = grpc.aio.server()
-        self.servicer = RaftServicer(CLUSTER, 1, frozenset((2, 3)), self.heard)
+        self.servicer = RaftServicer(CLUSTER, 1, self.heard)
         CallTable(self.server, callers=callers).add(RAFT_SERVICE, self.servicer)
         self.port = self.server.add_insecure_port(f"127.0.0.1:{port}")
         self.address = f"127.0.0.1:{self.port}"
@@ -148,7 +156,7 @@ async def test_stopped_node_accepts_no_messages(receiver):
 def make_link(address: str, heard: Heard, **changes) -> Link:
     greeting = hello(**changes).hello
     config = RaftConfig(reconnect_pause_ms=10)
-    return Link(1, address, greeting, heard, config, lambda _, address: Channel(address))
+    return Link(1, address, lambda: greeting, heard, config, lambda _, address: Channel(address))
 
 
 async def test_link_delivers_in_order(receiver):

@@ -188,6 +188,63 @@ func (ConfigSource) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{2}
 }
 
+// A change of the quorum's members.
+type QuorumChange int32
+
+const (
+	// Invalid: the request is rejected.
+	QuorumChange_QUORUM_CHANGE_UNSPECIFIED QuorumChange = 0
+	// Add a running metadata node as a learner, and make it a voter once it has caught up.
+	QuorumChange_QUORUM_CHANGE_ADD QuorumChange = 1
+	// Remove a voter or a learner.
+	QuorumChange_QUORUM_CHANGE_REMOVE QuorumChange = 2
+	// Record the new address of a member that already runs there.
+	QuorumChange_QUORUM_CHANGE_MOVE QuorumChange = 3
+)
+
+// Enum value maps for QuorumChange.
+var (
+	QuorumChange_name = map[int32]string{
+		0: "QUORUM_CHANGE_UNSPECIFIED",
+		1: "QUORUM_CHANGE_ADD",
+		2: "QUORUM_CHANGE_REMOVE",
+		3: "QUORUM_CHANGE_MOVE",
+	}
+	QuorumChange_value = map[string]int32{
+		"QUORUM_CHANGE_UNSPECIFIED": 0,
+		"QUORUM_CHANGE_ADD":         1,
+		"QUORUM_CHANGE_REMOVE":      2,
+		"QUORUM_CHANGE_MOVE":        3,
+	}
+)
+
+func (x QuorumChange) Enum() *QuorumChange {
+	p := new(QuorumChange)
+	*p = x
+	return p
+}
+
+func (x QuorumChange) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QuorumChange) Descriptor() protoreflect.EnumDescriptor {
+	return file_millstream_v1_metadata_service_proto_enumTypes[3].Descriptor()
+}
+
+func (QuorumChange) Type() protoreflect.EnumType {
+	return &file_millstream_v1_metadata_service_proto_enumTypes[3]
+}
+
+func (x QuorumChange) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QuorumChange.Descriptor instead.
+func (QuorumChange) EnumDescriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{3}
+}
+
 // The type of a leader election.
 type ElectionKind int32
 
@@ -225,11 +282,11 @@ func (x ElectionKind) String() string {
 }
 
 func (ElectionKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_millstream_v1_metadata_service_proto_enumTypes[3].Descriptor()
+	return file_millstream_v1_metadata_service_proto_enumTypes[4].Descriptor()
 }
 
 func (ElectionKind) Type() protoreflect.EnumType {
-	return &file_millstream_v1_metadata_service_proto_enumTypes[3]
+	return &file_millstream_v1_metadata_service_proto_enumTypes[4]
 }
 
 func (x ElectionKind) Number() protoreflect.EnumNumber {
@@ -238,7 +295,7 @@ func (x ElectionKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ElectionKind.Descriptor instead.
 func (ElectionKind) EnumDescriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{3}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{4}
 }
 
 // Identifies one metadata write across all its retries.
@@ -2497,15 +2554,17 @@ type DescribeQuorumResponse struct {
 	Term uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	// Index of the last committed entry.
 	CommitIndex uint64 `protobuf:"varint,3,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	// The nodes.
+	// The voters.
 	Nodes []*QuorumNode `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
 	// release 0.2.0 or older.
 	MetadataVersion uint32 `protobuf:"varint,5,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
 	// One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it.
 	MetadataVersionHeldBackBy []string `protobuf:"bytes,6,rep,name=metadata_version_held_back_by,json=metadataVersionHeldBackBy,proto3" json:"metadata_version_held_back_by,omitempty"`
-	unknownFields             protoimpl.UnknownFields
-	sizeCache                 protoimpl.SizeCache
+	// The nodes that receive the log, but are not voters yet.
+	Learners      []*QuorumNode `protobuf:"bytes,7,rep,name=learners,proto3" json:"learners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeQuorumResponse) Reset() {
@@ -2580,7 +2639,124 @@ func (x *DescribeQuorumResponse) GetMetadataVersionHeldBackBy() []string {
 	return nil
 }
 
-// One voter of the quorum.
+func (x *DescribeQuorumResponse) GetLearners() []*QuorumNode {
+	if x != nil {
+		return x.Learners
+	}
+	return nil
+}
+
+// The change to make.
+type AlterQuorumRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The type of the change.
+	Change QuorumChange `protobuf:"varint,1,opt,name=change,proto3,enum=millstream.v1.QuorumChange" json:"change,omitempty"`
+	// Id of the metadata node.
+	NodeId uint32 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The host:port that the node advertises. Empty for a removal.
+	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterQuorumRequest) Reset() {
+	*x = AlterQuorumRequest{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterQuorumRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterQuorumRequest) ProtoMessage() {}
+
+func (x *AlterQuorumRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterQuorumRequest.ProtoReflect.Descriptor instead.
+func (*AlterQuorumRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *AlterQuorumRequest) GetChange() QuorumChange {
+	if x != nil {
+		return x.Change
+	}
+	return QuorumChange_QUORUM_CHANGE_UNSPECIFIED
+}
+
+func (x *AlterQuorumRequest) GetNodeId() uint32 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *AlterQuorumRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+// The progress of the change.
+type AlterQuorumResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True if the added node is still a learner, because it has not caught up yet. Repeat the request to make it a voter.
+	CatchingUp    bool `protobuf:"varint,1,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlterQuorumResponse) Reset() {
+	*x = AlterQuorumResponse{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlterQuorumResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlterQuorumResponse) ProtoMessage() {}
+
+func (x *AlterQuorumResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlterQuorumResponse.ProtoReflect.Descriptor instead.
+func (*AlterQuorumResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *AlterQuorumResponse) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
+}
+
+// One voter or learner of the quorum.
 type QuorumNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id.
@@ -2601,7 +2777,7 @@ type QuorumNode struct {
 
 func (x *QuorumNode) Reset() {
 	*x = QuorumNode{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2789,7 @@ func (x *QuorumNode) String() string {
 func (*QuorumNode) ProtoMessage() {}
 
 func (x *QuorumNode) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2802,7 @@ func (x *QuorumNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuorumNode.ProtoReflect.Descriptor instead.
 func (*QuorumNode) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *QuorumNode) GetNodeId() uint32 {
@@ -2684,7 +2860,7 @@ type UnregisterNodeRequest struct {
 
 func (x *UnregisterNodeRequest) Reset() {
 	*x = UnregisterNodeRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2872,7 @@ func (x *UnregisterNodeRequest) String() string {
 func (*UnregisterNodeRequest) ProtoMessage() {}
 
 func (x *UnregisterNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2885,7 @@ func (x *UnregisterNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterNodeRequest.ProtoReflect.Descriptor instead.
 func (*UnregisterNodeRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UnregisterNodeRequest) GetRequestId() *RequestId {
@@ -2737,7 +2913,7 @@ type UnregisterNodeResponse struct {
 
 func (x *UnregisterNodeResponse) Reset() {
 	*x = UnregisterNodeResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2925,7 @@ func (x *UnregisterNodeResponse) String() string {
 func (*UnregisterNodeResponse) ProtoMessage() {}
 
 func (x *UnregisterNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2938,7 @@ func (x *UnregisterNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnregisterNodeResponse.ProtoReflect.Descriptor instead.
 func (*UnregisterNodeResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UnregisterNodeResponse) GetVersion() uint64 {
@@ -2787,7 +2963,7 @@ type ElectLeadersRequest struct {
 
 func (x *ElectLeadersRequest) Reset() {
 	*x = ElectLeadersRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2975,7 @@ func (x *ElectLeadersRequest) String() string {
 func (*ElectLeadersRequest) ProtoMessage() {}
 
 func (x *ElectLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2988,7 @@ func (x *ElectLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeadersRequest.ProtoReflect.Descriptor instead.
 func (*ElectLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ElectLeadersRequest) GetRequestId() *RequestId {
@@ -2852,7 +3028,7 @@ type ElectionTarget struct {
 
 func (x *ElectionTarget) Reset() {
 	*x = ElectionTarget{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +3040,7 @@ func (x *ElectionTarget) String() string {
 func (*ElectionTarget) ProtoMessage() {}
 
 func (x *ElectionTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[37]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +3053,7 @@ func (x *ElectionTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionTarget.ProtoReflect.Descriptor instead.
 func (*ElectionTarget) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{37}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ElectionTarget) GetTopicId() []byte {
@@ -2916,7 +3092,7 @@ type ElectLeadersResponse struct {
 
 func (x *ElectLeadersResponse) Reset() {
 	*x = ElectLeadersResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +3104,7 @@ func (x *ElectLeadersResponse) String() string {
 func (*ElectLeadersResponse) ProtoMessage() {}
 
 func (x *ElectLeadersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[38]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2941,7 +3117,7 @@ func (x *ElectLeadersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectLeadersResponse.ProtoReflect.Descriptor instead.
 func (*ElectLeadersResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{38}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ElectLeadersResponse) GetResults() []*ElectionResult {
@@ -2986,7 +3162,7 @@ type ElectionResult struct {
 
 func (x *ElectionResult) Reset() {
 	*x = ElectionResult{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3174,7 @@ func (x *ElectionResult) String() string {
 func (*ElectionResult) ProtoMessage() {}
 
 func (x *ElectionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[39]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3187,7 @@ func (x *ElectionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectionResult.ProtoReflect.Descriptor instead.
 func (*ElectionResult) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{39}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ElectionResult) GetTopicId() []byte {
@@ -3074,7 +3250,7 @@ type AlterPartitionReassignmentsRequest struct {
 
 func (x *AlterPartitionReassignmentsRequest) Reset() {
 	*x = AlterPartitionReassignmentsRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[40]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3262,7 @@ func (x *AlterPartitionReassignmentsRequest) String() string {
 func (*AlterPartitionReassignmentsRequest) ProtoMessage() {}
 
 func (x *AlterPartitionReassignmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[40]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3275,7 @@ func (x *AlterPartitionReassignmentsRequest) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use AlterPartitionReassignmentsRequest.ProtoReflect.Descriptor instead.
 func (*AlterPartitionReassignmentsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{40}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AlterPartitionReassignmentsRequest) GetRequestId() *RequestId {
@@ -3149,7 +3325,7 @@ type PartitionReassignment struct {
 
 func (x *PartitionReassignment) Reset() {
 	*x = PartitionReassignment{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[41]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3161,7 +3337,7 @@ func (x *PartitionReassignment) String() string {
 func (*PartitionReassignment) ProtoMessage() {}
 
 func (x *PartitionReassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[41]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3174,7 +3350,7 @@ func (x *PartitionReassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionReassignment.ProtoReflect.Descriptor instead.
 func (*PartitionReassignment) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{41}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PartitionReassignment) GetTopicId() []byte {
@@ -3218,7 +3394,7 @@ type AlterPartitionReassignmentsResponse struct {
 
 func (x *AlterPartitionReassignmentsResponse) Reset() {
 	*x = AlterPartitionReassignmentsResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[42]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3406,7 @@ func (x *AlterPartitionReassignmentsResponse) String() string {
 func (*AlterPartitionReassignmentsResponse) ProtoMessage() {}
 
 func (x *AlterPartitionReassignmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[42]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3243,7 +3419,7 @@ func (x *AlterPartitionReassignmentsResponse) ProtoReflect() protoreflect.Messag
 
 // Deprecated: Use AlterPartitionReassignmentsResponse.ProtoReflect.Descriptor instead.
 func (*AlterPartitionReassignmentsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{42}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AlterPartitionReassignmentsResponse) GetResults() []*PartitionReassignmentResult {
@@ -3281,7 +3457,7 @@ type PartitionReassignmentResult struct {
 
 func (x *PartitionReassignmentResult) Reset() {
 	*x = PartitionReassignmentResult{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[43]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3293,7 +3469,7 @@ func (x *PartitionReassignmentResult) String() string {
 func (*PartitionReassignmentResult) ProtoMessage() {}
 
 func (x *PartitionReassignmentResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[43]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3306,7 +3482,7 @@ func (x *PartitionReassignmentResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionReassignmentResult.ProtoReflect.Descriptor instead.
 func (*PartitionReassignmentResult) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{43}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PartitionReassignmentResult) GetTopicId() []byte {
@@ -3368,7 +3544,7 @@ type ListPartitionReassignmentsRequest struct {
 
 func (x *ListPartitionReassignmentsRequest) Reset() {
 	*x = ListPartitionReassignmentsRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[44]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3556,7 @@ func (x *ListPartitionReassignmentsRequest) String() string {
 func (*ListPartitionReassignmentsRequest) ProtoMessage() {}
 
 func (x *ListPartitionReassignmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[44]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3569,7 @@ func (x *ListPartitionReassignmentsRequest) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use ListPartitionReassignmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListPartitionReassignmentsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{44}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListPartitionReassignmentsRequest) GetTopicIds() [][]byte {
@@ -3443,7 +3619,7 @@ type ListPartitionReassignmentsResponse struct {
 
 func (x *ListPartitionReassignmentsResponse) Reset() {
 	*x = ListPartitionReassignmentsResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[45]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3631,7 @@ func (x *ListPartitionReassignmentsResponse) String() string {
 func (*ListPartitionReassignmentsResponse) ProtoMessage() {}
 
 func (x *ListPartitionReassignmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[45]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3644,7 @@ func (x *ListPartitionReassignmentsResponse) ProtoReflect() protoreflect.Message
 
 // Deprecated: Use ListPartitionReassignmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListPartitionReassignmentsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{45}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListPartitionReassignmentsResponse) GetReassignments() []*OngoingReassignment {
@@ -3529,7 +3705,7 @@ type OngoingReassignment struct {
 
 func (x *OngoingReassignment) Reset() {
 	*x = OngoingReassignment{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[46]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3717,7 @@ func (x *OngoingReassignment) String() string {
 func (*OngoingReassignment) ProtoMessage() {}
 
 func (x *OngoingReassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[46]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3730,7 @@ func (x *OngoingReassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OngoingReassignment.ProtoReflect.Descriptor instead.
 func (*OngoingReassignment) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{46}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *OngoingReassignment) GetTopic() string {
@@ -3621,7 +3797,7 @@ type DecommissionBrokerRequest struct {
 
 func (x *DecommissionBrokerRequest) Reset() {
 	*x = DecommissionBrokerRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[47]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3633,7 +3809,7 @@ func (x *DecommissionBrokerRequest) String() string {
 func (*DecommissionBrokerRequest) ProtoMessage() {}
 
 func (x *DecommissionBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[47]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3646,7 +3822,7 @@ func (x *DecommissionBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{47}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *DecommissionBrokerRequest) GetRequestId() *RequestId {
@@ -3683,7 +3859,7 @@ type DecommissionBrokerResponse struct {
 
 func (x *DecommissionBrokerResponse) Reset() {
 	*x = DecommissionBrokerResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[48]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3695,7 +3871,7 @@ func (x *DecommissionBrokerResponse) String() string {
 func (*DecommissionBrokerResponse) ProtoMessage() {}
 
 func (x *DecommissionBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[48]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3708,7 +3884,7 @@ func (x *DecommissionBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionBrokerResponse.ProtoReflect.Descriptor instead.
 func (*DecommissionBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{48}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DecommissionBrokerResponse) GetVersion() uint64 {
@@ -3738,7 +3914,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[49]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3750,7 +3926,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[49]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3763,7 +3939,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{49}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainBrokerRequest) GetRequestId() *RequestId {
@@ -3791,7 +3967,7 @@ type DrainBrokerResponse struct {
 
 func (x *DrainBrokerResponse) Reset() {
 	*x = DrainBrokerResponse{}
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[50]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3979,7 @@ func (x *DrainBrokerResponse) String() string {
 func (*DrainBrokerResponse) ProtoMessage() {}
 
 func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_metadata_service_proto_msgTypes[50]
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3992,7 @@ func (x *DrainBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerResponse.ProtoReflect.Descriptor instead.
 func (*DrainBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{50}
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainBrokerResponse) GetVersion() uint64 {
@@ -4011,16 +4187,24 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1f\n" +
 	"\vshard_epoch\x18\x03 \x01(\rR\n" +
 	"shardEpoch\"\x17\n" +
-	"\x15DescribeQuorumRequest\"\x9d\x02\n" +
+	"\x15DescribeQuorumRequest\"\xd4\x02\n" +
 	"\x16DescribeQuorumResponse\x12 \n" +
 	"\tleader_id\x18\x01 \x01(\rH\x00R\bleaderId\x88\x01\x01\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12!\n" +
 	"\fcommit_index\x18\x03 \x01(\x04R\vcommitIndex\x12/\n" +
 	"\x05nodes\x18\x04 \x03(\v2\x19.millstream.v1.QuorumNodeR\x05nodes\x12)\n" +
 	"\x10metadata_version\x18\x05 \x01(\rR\x0fmetadataVersion\x12@\n" +
-	"\x1dmetadata_version_held_back_by\x18\x06 \x03(\tR\x19metadataVersionHeldBackByB\f\n" +
+	"\x1dmetadata_version_held_back_by\x18\x06 \x03(\tR\x19metadataVersionHeldBackBy\x125\n" +
+	"\blearners\x18\a \x03(\v2\x19.millstream.v1.QuorumNodeR\blearnersB\f\n" +
 	"\n" +
-	"_leader_id\"\xc9\x01\n" +
+	"_leader_id\"|\n" +
+	"\x12AlterQuorumRequest\x123\n" +
+	"\x06change\x18\x01 \x01(\x0e2\x1b.millstream.v1.QuorumChangeR\x06change\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\rR\x06nodeId\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"6\n" +
+	"\x13AlterQuorumResponse\x12\x1f\n" +
+	"\vcatching_up\x18\x01 \x01(\bR\n" +
+	"catchingUp\"\xc9\x01\n" +
 	"\n" +
 	"QuorumNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\x18\n" +
@@ -4137,11 +4321,16 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x19CONFIG_SOURCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13CONFIG_SOURCE_TOPIC\x10\x01\x12\x19\n" +
 	"\x15CONFIG_SOURCE_CLUSTER\x10\x02\x12\x19\n" +
-	"\x15CONFIG_SOURCE_DEFAULT\x10\x03*e\n" +
+	"\x15CONFIG_SOURCE_DEFAULT\x10\x03*v\n" +
+	"\fQuorumChange\x12\x1d\n" +
+	"\x19QUORUM_CHANGE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11QUORUM_CHANGE_ADD\x10\x01\x12\x18\n" +
+	"\x14QUORUM_CHANGE_REMOVE\x10\x02\x12\x16\n" +
+	"\x12QUORUM_CHANGE_MOVE\x10\x03*e\n" +
 	"\fElectionKind\x12\x1d\n" +
 	"\x19ELECTION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17ELECTION_KIND_PREFERRED\x10\x01\x12\x19\n" +
-	"\x15ELECTION_KIND_UNCLEAN\x10\x022\x8f\x0f\n" +
+	"\x15ELECTION_KIND_UNCLEAN\x10\x022\xea\x0f\n" +
 	"\x0fMetadataService\x12^\n" +
 	"\fWatchCluster\x12\".millstream.v1.WatchClusterRequest\x1a#.millstream.v1.WatchClusterResponse\"\x03\x90\x02\x010\x01\x12e\n" +
 	"\x0fDescribeCluster\x12%.millstream.v1.DescribeClusterRequest\x1a&.millstream.v1.DescribeClusterResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -4156,7 +4345,8 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\fAlterConfigs\x12\".millstream.v1.AlterConfigsRequest\x1a#.millstream.v1.AlterConfigsResponse\x12i\n" +
 	"\x12AllocateProducerId\x12(.millstream.v1.AllocateProducerIdRequest\x1a).millstream.v1.AllocateProducerIdResponse\x12e\n" +
 	"\x0fFindCoordinator\x12%.millstream.v1.FindCoordinatorRequest\x1a&.millstream.v1.FindCoordinatorResponse\"\x03\x90\x02\x02\x12b\n" +
-	"\x0eDescribeQuorum\x12$.millstream.v1.DescribeQuorumRequest\x1a%.millstream.v1.DescribeQuorumResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\x0eDescribeQuorum\x12$.millstream.v1.DescribeQuorumRequest\x1a%.millstream.v1.DescribeQuorumResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\vAlterQuorum\x12!.millstream.v1.AlterQuorumRequest\x1a\".millstream.v1.AlterQuorumResponse\"\x03\x90\x02\x02\x12]\n" +
 	"\x0eUnregisterNode\x12$.millstream.v1.UnregisterNodeRequest\x1a%.millstream.v1.UnregisterNodeResponse\x12W\n" +
 	"\fElectLeaders\x12\".millstream.v1.ElectLeadersRequest\x1a#.millstream.v1.ElectLeadersResponse\x12\x84\x01\n" +
 	"\x1bAlterPartitionReassignments\x121.millstream.v1.AlterPartitionReassignmentsRequest\x1a2.millstream.v1.AlterPartitionReassignmentsResponse\x12\x86\x01\n" +
@@ -4177,156 +4367,163 @@ func file_millstream_v1_metadata_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_metadata_service_proto_rawDescData
 }
 
-var file_millstream_v1_metadata_service_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_millstream_v1_metadata_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_millstream_v1_metadata_service_proto_goTypes = []any{
 	(NodeRole)(0),                               // 0: millstream.v1.NodeRole
 	(KeyPartitioner)(0),                         // 1: millstream.v1.KeyPartitioner
 	(ConfigSource)(0),                           // 2: millstream.v1.ConfigSource
-	(ElectionKind)(0),                           // 3: millstream.v1.ElectionKind
-	(*RequestId)(nil),                           // 4: millstream.v1.RequestId
-	(*ReadConsistency)(nil),                     // 5: millstream.v1.ReadConsistency
-	(*Node)(nil),                                // 6: millstream.v1.Node
-	(*BrokerLoad)(nil),                          // 7: millstream.v1.BrokerLoad
-	(*Partition)(nil),                           // 8: millstream.v1.Partition
-	(*Topic)(nil),                               // 9: millstream.v1.Topic
-	(*WatchClusterRequest)(nil),                 // 10: millstream.v1.WatchClusterRequest
-	(*WatchClusterResponse)(nil),                // 11: millstream.v1.WatchClusterResponse
-	(*DescribeClusterRequest)(nil),              // 12: millstream.v1.DescribeClusterRequest
-	(*DescribeClusterResponse)(nil),             // 13: millstream.v1.DescribeClusterResponse
-	(*ListTopicsRequest)(nil),                   // 14: millstream.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),                  // 15: millstream.v1.ListTopicsResponse
-	(*DescribeTopicsRequest)(nil),               // 16: millstream.v1.DescribeTopicsRequest
-	(*DescribeTopicsResponse)(nil),              // 17: millstream.v1.DescribeTopicsResponse
-	(*OpenRequestSessionRequest)(nil),           // 18: millstream.v1.OpenRequestSessionRequest
-	(*OpenRequestSessionResponse)(nil),          // 19: millstream.v1.OpenRequestSessionResponse
-	(*CreateTopicRequest)(nil),                  // 20: millstream.v1.CreateTopicRequest
-	(*CreateTopicResponse)(nil),                 // 21: millstream.v1.CreateTopicResponse
-	(*DeleteTopicRequest)(nil),                  // 22: millstream.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),                 // 23: millstream.v1.DeleteTopicResponse
-	(*CreatePartitionsRequest)(nil),             // 24: millstream.v1.CreatePartitionsRequest
-	(*CreatePartitionsResponse)(nil),            // 25: millstream.v1.CreatePartitionsResponse
-	(*DescribeConfigsRequest)(nil),              // 26: millstream.v1.DescribeConfigsRequest
-	(*ConfigEntry)(nil),                         // 27: millstream.v1.ConfigEntry
-	(*DescribeConfigsResponse)(nil),             // 28: millstream.v1.DescribeConfigsResponse
-	(*AlterConfigsRequest)(nil),                 // 29: millstream.v1.AlterConfigsRequest
-	(*AlterConfigsResponse)(nil),                // 30: millstream.v1.AlterConfigsResponse
-	(*AllocateProducerIdRequest)(nil),           // 31: millstream.v1.AllocateProducerIdRequest
-	(*AllocateProducerIdResponse)(nil),          // 32: millstream.v1.AllocateProducerIdResponse
-	(*FindCoordinatorRequest)(nil),              // 33: millstream.v1.FindCoordinatorRequest
-	(*FindCoordinatorResponse)(nil),             // 34: millstream.v1.FindCoordinatorResponse
-	(*DescribeQuorumRequest)(nil),               // 35: millstream.v1.DescribeQuorumRequest
-	(*DescribeQuorumResponse)(nil),              // 36: millstream.v1.DescribeQuorumResponse
-	(*QuorumNode)(nil),                          // 37: millstream.v1.QuorumNode
-	(*UnregisterNodeRequest)(nil),               // 38: millstream.v1.UnregisterNodeRequest
-	(*UnregisterNodeResponse)(nil),              // 39: millstream.v1.UnregisterNodeResponse
-	(*ElectLeadersRequest)(nil),                 // 40: millstream.v1.ElectLeadersRequest
-	(*ElectionTarget)(nil),                      // 41: millstream.v1.ElectionTarget
-	(*ElectLeadersResponse)(nil),                // 42: millstream.v1.ElectLeadersResponse
-	(*ElectionResult)(nil),                      // 43: millstream.v1.ElectionResult
-	(*AlterPartitionReassignmentsRequest)(nil),  // 44: millstream.v1.AlterPartitionReassignmentsRequest
-	(*PartitionReassignment)(nil),               // 45: millstream.v1.PartitionReassignment
-	(*AlterPartitionReassignmentsResponse)(nil), // 46: millstream.v1.AlterPartitionReassignmentsResponse
-	(*PartitionReassignmentResult)(nil),         // 47: millstream.v1.PartitionReassignmentResult
-	(*ListPartitionReassignmentsRequest)(nil),   // 48: millstream.v1.ListPartitionReassignmentsRequest
-	(*ListPartitionReassignmentsResponse)(nil),  // 49: millstream.v1.ListPartitionReassignmentsResponse
-	(*OngoingReassignment)(nil),                 // 50: millstream.v1.OngoingReassignment
-	(*DecommissionBrokerRequest)(nil),           // 51: millstream.v1.DecommissionBrokerRequest
-	(*DecommissionBrokerResponse)(nil),          // 52: millstream.v1.DecommissionBrokerResponse
-	(*DrainBrokerRequest)(nil),                  // 53: millstream.v1.DrainBrokerRequest
-	(*DrainBrokerResponse)(nil),                 // 54: millstream.v1.DrainBrokerResponse
-	nil,                                         // 55: millstream.v1.Topic.ConfigsEntry
-	nil,                                         // 56: millstream.v1.CreateTopicRequest.ConfigsEntry
-	nil,                                         // 57: millstream.v1.AlterConfigsRequest.SetEntry
-	(ErrorReason)(0),                            // 58: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                            // 59: millstream.v1.RetryAdvice
+	(QuorumChange)(0),                           // 3: millstream.v1.QuorumChange
+	(ElectionKind)(0),                           // 4: millstream.v1.ElectionKind
+	(*RequestId)(nil),                           // 5: millstream.v1.RequestId
+	(*ReadConsistency)(nil),                     // 6: millstream.v1.ReadConsistency
+	(*Node)(nil),                                // 7: millstream.v1.Node
+	(*BrokerLoad)(nil),                          // 8: millstream.v1.BrokerLoad
+	(*Partition)(nil),                           // 9: millstream.v1.Partition
+	(*Topic)(nil),                               // 10: millstream.v1.Topic
+	(*WatchClusterRequest)(nil),                 // 11: millstream.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),                // 12: millstream.v1.WatchClusterResponse
+	(*DescribeClusterRequest)(nil),              // 13: millstream.v1.DescribeClusterRequest
+	(*DescribeClusterResponse)(nil),             // 14: millstream.v1.DescribeClusterResponse
+	(*ListTopicsRequest)(nil),                   // 15: millstream.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),                  // 16: millstream.v1.ListTopicsResponse
+	(*DescribeTopicsRequest)(nil),               // 17: millstream.v1.DescribeTopicsRequest
+	(*DescribeTopicsResponse)(nil),              // 18: millstream.v1.DescribeTopicsResponse
+	(*OpenRequestSessionRequest)(nil),           // 19: millstream.v1.OpenRequestSessionRequest
+	(*OpenRequestSessionResponse)(nil),          // 20: millstream.v1.OpenRequestSessionResponse
+	(*CreateTopicRequest)(nil),                  // 21: millstream.v1.CreateTopicRequest
+	(*CreateTopicResponse)(nil),                 // 22: millstream.v1.CreateTopicResponse
+	(*DeleteTopicRequest)(nil),                  // 23: millstream.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),                 // 24: millstream.v1.DeleteTopicResponse
+	(*CreatePartitionsRequest)(nil),             // 25: millstream.v1.CreatePartitionsRequest
+	(*CreatePartitionsResponse)(nil),            // 26: millstream.v1.CreatePartitionsResponse
+	(*DescribeConfigsRequest)(nil),              // 27: millstream.v1.DescribeConfigsRequest
+	(*ConfigEntry)(nil),                         // 28: millstream.v1.ConfigEntry
+	(*DescribeConfigsResponse)(nil),             // 29: millstream.v1.DescribeConfigsResponse
+	(*AlterConfigsRequest)(nil),                 // 30: millstream.v1.AlterConfigsRequest
+	(*AlterConfigsResponse)(nil),                // 31: millstream.v1.AlterConfigsResponse
+	(*AllocateProducerIdRequest)(nil),           // 32: millstream.v1.AllocateProducerIdRequest
+	(*AllocateProducerIdResponse)(nil),          // 33: millstream.v1.AllocateProducerIdResponse
+	(*FindCoordinatorRequest)(nil),              // 34: millstream.v1.FindCoordinatorRequest
+	(*FindCoordinatorResponse)(nil),             // 35: millstream.v1.FindCoordinatorResponse
+	(*DescribeQuorumRequest)(nil),               // 36: millstream.v1.DescribeQuorumRequest
+	(*DescribeQuorumResponse)(nil),              // 37: millstream.v1.DescribeQuorumResponse
+	(*AlterQuorumRequest)(nil),                  // 38: millstream.v1.AlterQuorumRequest
+	(*AlterQuorumResponse)(nil),                 // 39: millstream.v1.AlterQuorumResponse
+	(*QuorumNode)(nil),                          // 40: millstream.v1.QuorumNode
+	(*UnregisterNodeRequest)(nil),               // 41: millstream.v1.UnregisterNodeRequest
+	(*UnregisterNodeResponse)(nil),              // 42: millstream.v1.UnregisterNodeResponse
+	(*ElectLeadersRequest)(nil),                 // 43: millstream.v1.ElectLeadersRequest
+	(*ElectionTarget)(nil),                      // 44: millstream.v1.ElectionTarget
+	(*ElectLeadersResponse)(nil),                // 45: millstream.v1.ElectLeadersResponse
+	(*ElectionResult)(nil),                      // 46: millstream.v1.ElectionResult
+	(*AlterPartitionReassignmentsRequest)(nil),  // 47: millstream.v1.AlterPartitionReassignmentsRequest
+	(*PartitionReassignment)(nil),               // 48: millstream.v1.PartitionReassignment
+	(*AlterPartitionReassignmentsResponse)(nil), // 49: millstream.v1.AlterPartitionReassignmentsResponse
+	(*PartitionReassignmentResult)(nil),         // 50: millstream.v1.PartitionReassignmentResult
+	(*ListPartitionReassignmentsRequest)(nil),   // 51: millstream.v1.ListPartitionReassignmentsRequest
+	(*ListPartitionReassignmentsResponse)(nil),  // 52: millstream.v1.ListPartitionReassignmentsResponse
+	(*OngoingReassignment)(nil),                 // 53: millstream.v1.OngoingReassignment
+	(*DecommissionBrokerRequest)(nil),           // 54: millstream.v1.DecommissionBrokerRequest
+	(*DecommissionBrokerResponse)(nil),          // 55: millstream.v1.DecommissionBrokerResponse
+	(*DrainBrokerRequest)(nil),                  // 56: millstream.v1.DrainBrokerRequest
+	(*DrainBrokerResponse)(nil),                 // 57: millstream.v1.DrainBrokerResponse
+	nil,                                         // 58: millstream.v1.Topic.ConfigsEntry
+	nil,                                         // 59: millstream.v1.CreateTopicRequest.ConfigsEntry
+	nil,                                         // 60: millstream.v1.AlterConfigsRequest.SetEntry
+	(ErrorReason)(0),                            // 61: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                            // 62: millstream.v1.RetryAdvice
 }
 var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.Node.roles:type_name -> millstream.v1.NodeRole
-	8,  // 1: millstream.v1.Topic.partitions:type_name -> millstream.v1.Partition
-	55, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
+	9,  // 1: millstream.v1.Topic.partitions:type_name -> millstream.v1.Partition
+	58, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
 	1,  // 3: millstream.v1.Topic.key_partitioner:type_name -> millstream.v1.KeyPartitioner
-	6,  // 4: millstream.v1.WatchClusterResponse.nodes:type_name -> millstream.v1.Node
-	9,  // 5: millstream.v1.WatchClusterResponse.topics:type_name -> millstream.v1.Topic
-	5,  // 6: millstream.v1.DescribeClusterRequest.consistency:type_name -> millstream.v1.ReadConsistency
-	6,  // 7: millstream.v1.DescribeClusterResponse.nodes:type_name -> millstream.v1.Node
-	7,  // 8: millstream.v1.DescribeClusterResponse.loads:type_name -> millstream.v1.BrokerLoad
-	5,  // 9: millstream.v1.ListTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
-	9,  // 10: millstream.v1.ListTopicsResponse.topics:type_name -> millstream.v1.Topic
-	5,  // 11: millstream.v1.DescribeTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
-	9,  // 12: millstream.v1.DescribeTopicsResponse.topics:type_name -> millstream.v1.Topic
-	4,  // 13: millstream.v1.CreateTopicRequest.request_id:type_name -> millstream.v1.RequestId
-	56, // 14: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
-	9,  // 15: millstream.v1.CreateTopicResponse.topic:type_name -> millstream.v1.Topic
-	4,  // 16: millstream.v1.DeleteTopicRequest.request_id:type_name -> millstream.v1.RequestId
-	4,  // 17: millstream.v1.CreatePartitionsRequest.request_id:type_name -> millstream.v1.RequestId
-	9,  // 18: millstream.v1.CreatePartitionsResponse.topic:type_name -> millstream.v1.Topic
-	5,  // 19: millstream.v1.DescribeConfigsRequest.consistency:type_name -> millstream.v1.ReadConsistency
+	7,  // 4: millstream.v1.WatchClusterResponse.nodes:type_name -> millstream.v1.Node
+	10, // 5: millstream.v1.WatchClusterResponse.topics:type_name -> millstream.v1.Topic
+	6,  // 6: millstream.v1.DescribeClusterRequest.consistency:type_name -> millstream.v1.ReadConsistency
+	7,  // 7: millstream.v1.DescribeClusterResponse.nodes:type_name -> millstream.v1.Node
+	8,  // 8: millstream.v1.DescribeClusterResponse.loads:type_name -> millstream.v1.BrokerLoad
+	6,  // 9: millstream.v1.ListTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
+	10, // 10: millstream.v1.ListTopicsResponse.topics:type_name -> millstream.v1.Topic
+	6,  // 11: millstream.v1.DescribeTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
+	10, // 12: millstream.v1.DescribeTopicsResponse.topics:type_name -> millstream.v1.Topic
+	5,  // 13: millstream.v1.CreateTopicRequest.request_id:type_name -> millstream.v1.RequestId
+	59, // 14: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
+	10, // 15: millstream.v1.CreateTopicResponse.topic:type_name -> millstream.v1.Topic
+	5,  // 16: millstream.v1.DeleteTopicRequest.request_id:type_name -> millstream.v1.RequestId
+	5,  // 17: millstream.v1.CreatePartitionsRequest.request_id:type_name -> millstream.v1.RequestId
+	10, // 18: millstream.v1.CreatePartitionsResponse.topic:type_name -> millstream.v1.Topic
+	6,  // 19: millstream.v1.DescribeConfigsRequest.consistency:type_name -> millstream.v1.ReadConsistency
 	2,  // 20: millstream.v1.ConfigEntry.source:type_name -> millstream.v1.ConfigSource
-	27, // 21: millstream.v1.DescribeConfigsResponse.entries:type_name -> millstream.v1.ConfigEntry
-	4,  // 22: millstream.v1.AlterConfigsRequest.request_id:type_name -> millstream.v1.RequestId
-	57, // 23: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
-	6,  // 24: millstream.v1.FindCoordinatorResponse.node:type_name -> millstream.v1.Node
-	37, // 25: millstream.v1.DescribeQuorumResponse.nodes:type_name -> millstream.v1.QuorumNode
-	4,  // 26: millstream.v1.UnregisterNodeRequest.request_id:type_name -> millstream.v1.RequestId
-	4,  // 27: millstream.v1.ElectLeadersRequest.request_id:type_name -> millstream.v1.RequestId
-	3,  // 28: millstream.v1.ElectLeadersRequest.kind:type_name -> millstream.v1.ElectionKind
-	41, // 29: millstream.v1.ElectLeadersRequest.partitions:type_name -> millstream.v1.ElectionTarget
-	43, // 30: millstream.v1.ElectLeadersResponse.results:type_name -> millstream.v1.ElectionResult
-	58, // 31: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
-	59, // 32: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
-	4,  // 33: millstream.v1.AlterPartitionReassignmentsRequest.request_id:type_name -> millstream.v1.RequestId
-	45, // 34: millstream.v1.AlterPartitionReassignmentsRequest.partitions:type_name -> millstream.v1.PartitionReassignment
-	47, // 35: millstream.v1.AlterPartitionReassignmentsResponse.results:type_name -> millstream.v1.PartitionReassignmentResult
-	58, // 36: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
-	59, // 37: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
-	5,  // 38: millstream.v1.ListPartitionReassignmentsRequest.consistency:type_name -> millstream.v1.ReadConsistency
-	50, // 39: millstream.v1.ListPartitionReassignmentsResponse.reassignments:type_name -> millstream.v1.OngoingReassignment
-	4,  // 40: millstream.v1.DecommissionBrokerRequest.request_id:type_name -> millstream.v1.RequestId
-	4,  // 41: millstream.v1.DrainBrokerRequest.request_id:type_name -> millstream.v1.RequestId
-	10, // 42: millstream.v1.MetadataService.WatchCluster:input_type -> millstream.v1.WatchClusterRequest
-	12, // 43: millstream.v1.MetadataService.DescribeCluster:input_type -> millstream.v1.DescribeClusterRequest
-	14, // 44: millstream.v1.MetadataService.ListTopics:input_type -> millstream.v1.ListTopicsRequest
-	16, // 45: millstream.v1.MetadataService.DescribeTopics:input_type -> millstream.v1.DescribeTopicsRequest
-	18, // 46: millstream.v1.MetadataService.OpenRequestSession:input_type -> millstream.v1.OpenRequestSessionRequest
-	20, // 47: millstream.v1.MetadataService.CreateTopic:input_type -> millstream.v1.CreateTopicRequest
-	22, // 48: millstream.v1.MetadataService.DeleteTopic:input_type -> millstream.v1.DeleteTopicRequest
-	24, // 49: millstream.v1.MetadataService.CreatePartitions:input_type -> millstream.v1.CreatePartitionsRequest
-	26, // 50: millstream.v1.MetadataService.DescribeConfigs:input_type -> millstream.v1.DescribeConfigsRequest
-	29, // 51: millstream.v1.MetadataService.AlterConfigs:input_type -> millstream.v1.AlterConfigsRequest
-	31, // 52: millstream.v1.MetadataService.AllocateProducerId:input_type -> millstream.v1.AllocateProducerIdRequest
-	33, // 53: millstream.v1.MetadataService.FindCoordinator:input_type -> millstream.v1.FindCoordinatorRequest
-	35, // 54: millstream.v1.MetadataService.DescribeQuorum:input_type -> millstream.v1.DescribeQuorumRequest
-	38, // 55: millstream.v1.MetadataService.UnregisterNode:input_type -> millstream.v1.UnregisterNodeRequest
-	40, // 56: millstream.v1.MetadataService.ElectLeaders:input_type -> millstream.v1.ElectLeadersRequest
-	44, // 57: millstream.v1.MetadataService.AlterPartitionReassignments:input_type -> millstream.v1.AlterPartitionReassignmentsRequest
-	48, // 58: millstream.v1.MetadataService.ListPartitionReassignments:input_type -> millstream.v1.ListPartitionReassignmentsRequest
-	51, // 59: millstream.v1.MetadataService.DecommissionBroker:input_type -> millstream.v1.DecommissionBrokerRequest
-	53, // 60: millstream.v1.MetadataService.DrainBroker:input_type -> millstream.v1.DrainBrokerRequest
-	11, // 61: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
-	13, // 62: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
-	15, // 63: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
-	17, // 64: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
-	19, // 65: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
-	21, // 66: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
-	23, // 67: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
-	25, // 68: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
-	28, // 69: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
-	30, // 70: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
-	32, // 71: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
-	34, // 72: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
-	36, // 73: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
-	39, // 74: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
-	42, // 75: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
-	46, // 76: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
-	49, // 77: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
-	52, // 78: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
-	54, // 79: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
-	61, // [61:80] is the sub-list for method output_type
-	42, // [42:61] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	28, // 21: millstream.v1.DescribeConfigsResponse.entries:type_name -> millstream.v1.ConfigEntry
+	5,  // 22: millstream.v1.AlterConfigsRequest.request_id:type_name -> millstream.v1.RequestId
+	60, // 23: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
+	7,  // 24: millstream.v1.FindCoordinatorResponse.node:type_name -> millstream.v1.Node
+	40, // 25: millstream.v1.DescribeQuorumResponse.nodes:type_name -> millstream.v1.QuorumNode
+	40, // 26: millstream.v1.DescribeQuorumResponse.learners:type_name -> millstream.v1.QuorumNode
+	3,  // 27: millstream.v1.AlterQuorumRequest.change:type_name -> millstream.v1.QuorumChange
+	5,  // 28: millstream.v1.UnregisterNodeRequest.request_id:type_name -> millstream.v1.RequestId
+	5,  // 29: millstream.v1.ElectLeadersRequest.request_id:type_name -> millstream.v1.RequestId
+	4,  // 30: millstream.v1.ElectLeadersRequest.kind:type_name -> millstream.v1.ElectionKind
+	44, // 31: millstream.v1.ElectLeadersRequest.partitions:type_name -> millstream.v1.ElectionTarget
+	46, // 32: millstream.v1.ElectLeadersResponse.results:type_name -> millstream.v1.ElectionResult
+	61, // 33: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
+	62, // 34: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
+	5,  // 35: millstream.v1.AlterPartitionReassignmentsRequest.request_id:type_name -> millstream.v1.RequestId
+	48, // 36: millstream.v1.AlterPartitionReassignmentsRequest.partitions:type_name -> millstream.v1.PartitionReassignment
+	50, // 37: millstream.v1.AlterPartitionReassignmentsResponse.results:type_name -> millstream.v1.PartitionReassignmentResult
+	61, // 38: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
+	62, // 39: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
+	6,  // 40: millstream.v1.ListPartitionReassignmentsRequest.consistency:type_name -> millstream.v1.ReadConsistency
+	53, // 41: millstream.v1.ListPartitionReassignmentsResponse.reassignments:type_name -> millstream.v1.OngoingReassignment
+	5,  // 42: millstream.v1.DecommissionBrokerRequest.request_id:type_name -> millstream.v1.RequestId
+	5,  // 43: millstream.v1.DrainBrokerRequest.request_id:type_name -> millstream.v1.RequestId
+	11, // 44: millstream.v1.MetadataService.WatchCluster:input_type -> millstream.v1.WatchClusterRequest
+	13, // 45: millstream.v1.MetadataService.DescribeCluster:input_type -> millstream.v1.DescribeClusterRequest
+	15, // 46: millstream.v1.MetadataService.ListTopics:input_type -> millstream.v1.ListTopicsRequest
+	17, // 47: millstream.v1.MetadataService.DescribeTopics:input_type -> millstream.v1.DescribeTopicsRequest
+	19, // 48: millstream.v1.MetadataService.OpenRequestSession:input_type -> millstream.v1.OpenRequestSessionRequest
+	21, // 49: millstream.v1.MetadataService.CreateTopic:input_type -> millstream.v1.CreateTopicRequest
+	23, // 50: millstream.v1.MetadataService.DeleteTopic:input_type -> millstream.v1.DeleteTopicRequest
+	25, // 51: millstream.v1.MetadataService.CreatePartitions:input_type -> millstream.v1.CreatePartitionsRequest
+	27, // 52: millstream.v1.MetadataService.DescribeConfigs:input_type -> millstream.v1.DescribeConfigsRequest
+	30, // 53: millstream.v1.MetadataService.AlterConfigs:input_type -> millstream.v1.AlterConfigsRequest
+	32, // 54: millstream.v1.MetadataService.AllocateProducerId:input_type -> millstream.v1.AllocateProducerIdRequest
+	34, // 55: millstream.v1.MetadataService.FindCoordinator:input_type -> millstream.v1.FindCoordinatorRequest
+	36, // 56: millstream.v1.MetadataService.DescribeQuorum:input_type -> millstream.v1.DescribeQuorumRequest
+	38, // 57: millstream.v1.MetadataService.AlterQuorum:input_type -> millstream.v1.AlterQuorumRequest
+	41, // 58: millstream.v1.MetadataService.UnregisterNode:input_type -> millstream.v1.UnregisterNodeRequest
+	43, // 59: millstream.v1.MetadataService.ElectLeaders:input_type -> millstream.v1.ElectLeadersRequest
+	47, // 60: millstream.v1.MetadataService.AlterPartitionReassignments:input_type -> millstream.v1.AlterPartitionReassignmentsRequest
+	51, // 61: millstream.v1.MetadataService.ListPartitionReassignments:input_type -> millstream.v1.ListPartitionReassignmentsRequest
+	54, // 62: millstream.v1.MetadataService.DecommissionBroker:input_type -> millstream.v1.DecommissionBrokerRequest
+	56, // 63: millstream.v1.MetadataService.DrainBroker:input_type -> millstream.v1.DrainBrokerRequest
+	12, // 64: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
+	14, // 65: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
+	16, // 66: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
+	18, // 67: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
+	20, // 68: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
+	22, // 69: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
+	24, // 70: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
+	26, // 71: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
+	29, // 72: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
+	31, // 73: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
+	33, // 74: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
+	35, // 75: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
+	37, // 76: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
+	39, // 77: millstream.v1.MetadataService.AlterQuorum:output_type -> millstream.v1.AlterQuorumResponse
+	42, // 78: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
+	45, // 79: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
+	49, // 80: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
+	52, // 81: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
+	55, // 82: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
+	57, // 83: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
+	64, // [64:84] is the sub-list for method output_type
+	44, // [44:64] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_metadata_service_proto_init() }
@@ -4342,17 +4539,17 @@ func file_millstream_v1_metadata_service_proto_init() {
 	file_millstream_v1_metadata_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_millstream_v1_metadata_service_proto_msgTypes[9].OneofWrappers = []any{}
 	file_millstream_v1_metadata_service_proto_msgTypes[32].OneofWrappers = []any{}
-	file_millstream_v1_metadata_service_proto_msgTypes[33].OneofWrappers = []any{}
-	file_millstream_v1_metadata_service_proto_msgTypes[37].OneofWrappers = []any{}
+	file_millstream_v1_metadata_service_proto_msgTypes[35].OneofWrappers = []any{}
 	file_millstream_v1_metadata_service_proto_msgTypes[39].OneofWrappers = []any{}
-	file_millstream_v1_metadata_service_proto_msgTypes[40].OneofWrappers = []any{}
+	file_millstream_v1_metadata_service_proto_msgTypes[41].OneofWrappers = []any{}
+	file_millstream_v1_metadata_service_proto_msgTypes[42].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_metadata_service_proto_rawDesc), len(file_millstream_v1_metadata_service_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   54,
+			NumEnums:      5,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

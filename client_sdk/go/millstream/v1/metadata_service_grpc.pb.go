@@ -34,6 +34,7 @@ const (
 	MetadataService_AllocateProducerId_FullMethodName          = "/millstream.v1.MetadataService/AllocateProducerId"
 	MetadataService_FindCoordinator_FullMethodName             = "/millstream.v1.MetadataService/FindCoordinator"
 	MetadataService_DescribeQuorum_FullMethodName              = "/millstream.v1.MetadataService/DescribeQuorum"
+	MetadataService_AlterQuorum_FullMethodName                 = "/millstream.v1.MetadataService/AlterQuorum"
 	MetadataService_UnregisterNode_FullMethodName              = "/millstream.v1.MetadataService/UnregisterNode"
 	MetadataService_ElectLeaders_FullMethodName                = "/millstream.v1.MetadataService/ElectLeaders"
 	MetadataService_AlterPartitionReassignments_FullMethodName = "/millstream.v1.MetadataService/AlterPartitionReassignments"
@@ -79,6 +80,10 @@ type MetadataServiceClient interface {
 	FindCoordinator(ctx context.Context, in *FindCoordinatorRequest, opts ...grpc.CallOption) (*FindCoordinatorResponse, error)
 	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(ctx context.Context, in *DescribeQuorumRequest, opts ...grpc.CallOption) (*DescribeQuorumResponse, error)
+	// Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+	// UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+	AlterQuorum(ctx context.Context, in *AlterQuorumRequest, opts ...grpc.CallOption) (*AlterQuorumResponse, error)
 	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
 	// the node has an active session, holds replicas or owns shards.
 	UnregisterNode(ctx context.Context, in *UnregisterNodeRequest, opts ...grpc.CallOption) (*UnregisterNodeResponse, error)
@@ -243,6 +248,16 @@ func (c *metadataServiceClient) DescribeQuorum(ctx context.Context, in *Describe
 	return out, nil
 }
 
+func (c *metadataServiceClient) AlterQuorum(ctx context.Context, in *AlterQuorumRequest, opts ...grpc.CallOption) (*AlterQuorumResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AlterQuorumResponse)
+	err := c.cc.Invoke(ctx, MetadataService_AlterQuorum_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *metadataServiceClient) UnregisterNode(ctx context.Context, in *UnregisterNodeRequest, opts ...grpc.CallOption) (*UnregisterNodeResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UnregisterNodeResponse)
@@ -340,6 +355,10 @@ type MetadataServiceServer interface {
 	FindCoordinator(context.Context, *FindCoordinatorRequest) (*FindCoordinatorResponse, error)
 	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(context.Context, *DescribeQuorumRequest) (*DescribeQuorumResponse, error)
+	// Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+	// NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+	// UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+	AlterQuorum(context.Context, *AlterQuorumRequest) (*AlterQuorumResponse, error)
 	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
 	// the node has an active session, holds replicas or owns shards.
 	UnregisterNode(context.Context, *UnregisterNodeRequest) (*UnregisterNodeResponse, error)
@@ -403,6 +422,9 @@ func (UnimplementedMetadataServiceServer) FindCoordinator(context.Context, *Find
 }
 func (UnimplementedMetadataServiceServer) DescribeQuorum(context.Context, *DescribeQuorumRequest) (*DescribeQuorumResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeQuorum not implemented")
+}
+func (UnimplementedMetadataServiceServer) AlterQuorum(context.Context, *AlterQuorumRequest) (*AlterQuorumResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AlterQuorum not implemented")
 }
 func (UnimplementedMetadataServiceServer) UnregisterNode(context.Context, *UnregisterNodeRequest) (*UnregisterNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnregisterNode not implemented")
@@ -670,6 +692,24 @@ func _MetadataService_DescribeQuorum_Handler(srv interface{}, ctx context.Contex
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MetadataService_AlterQuorum_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AlterQuorumRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetadataServiceServer).AlterQuorum(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MetadataService_AlterQuorum_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetadataServiceServer).AlterQuorum(ctx, req.(*AlterQuorumRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _MetadataService_UnregisterNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnregisterNodeRequest)
 	if err := dec(in); err != nil {
@@ -832,6 +872,10 @@ var MetadataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeQuorum",
 			Handler:    _MetadataService_DescribeQuorum_Handler,
+		},
+		{
+			MethodName: "AlterQuorum",
+			Handler:    _MetadataService_AlterQuorum_Handler,
 		},
 		{
 			MethodName: "UnregisterNode",

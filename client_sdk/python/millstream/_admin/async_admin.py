@@ -9,6 +9,7 @@ from millstream._admin import groups as _groups
 from millstream._admin import log_dirs as _log_dirs
 from millstream._admin import monitoring as _monitoring
 from millstream._admin import offsets as _offsets
+from millstream._admin import quorum as _quorum
 from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
@@ -244,7 +245,30 @@ class AsyncAdmin:
 
     async def describe_quorum(self) -> QuorumDescription:
         """Return the metadata quorum's leader and term, and each node's replication progress."""
-        return await _cluster.describe_quorum(self._operation())
+        return await _quorum.describe_quorum(self._operation())
+
+    async def add_voter(self, node_id: int, address: str) -> None:
+        """Add a running metadata node to the quorum, and wait until it has become a voter.
+
+        ``address`` is the host:port that the node advertises. After a timeout the node may remain a
+        learner, and another call continues from there. Raises InvalidRequestError if the node
+        cannot be added, or NodeInUseError if the quorum would lose its majority.
+        """
+        await _quorum.add_voter(self._operation(), node_id, address)
+
+    async def remove_voter(self, node_id: int) -> None:
+        """Remove a voter or a learner from the quorum, unless it has been removed already.
+
+        Raises NodeInUseError if the quorum would lose its majority.
+        """
+        await _quorum.remove_voter(self._operation(), node_id)
+
+    async def move_voter(self, node_id: int, address: str) -> None:
+        """Record the new host:port of a voter or a learner that already runs there.
+
+        Raises UnknownNodeError, or InvalidRequestError if the node does not respond there.
+        """
+        await _quorum.move_voter(self._operation(), node_id, address)
 
     async def describe_log_dirs(
         self, node_ids: Iterable[int] | None = None, *, topics: Iterable[str] = ()

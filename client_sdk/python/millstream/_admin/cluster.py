@@ -2,12 +2,7 @@
 
 from millstream._admin.operation import Operation
 from millstream._admin.topics import LINEARIZABLE
-from millstream._admin.types import (
-    BrokerInfo,
-    ClusterDescription,
-    QuorumDescription,
-    QuorumNodeInfo,
-)
+from millstream._admin.types import BrokerInfo, ClusterDescription
 from millstream._client import methods
 from millstream._client.cluster import node_from_proto
 from millstream.v1 import metadata_service_pb2 as pb
@@ -30,31 +25,6 @@ async def unregister_node(operation: Operation, node_id: int) -> None:
     await operation.write(
         methods.UNREGISTER_NODE,
         lambda request_id: pb.UnregisterNodeRequest(request_id=request_id, node_id=node_id),
-    )
-
-
-async def describe_quorum(operation: Operation) -> QuorumDescription:
-    """Return the state of the metadata quorum."""
-    response = await operation.call(methods.DESCRIBE_QUORUM, pb.DescribeQuorumRequest())
-    nodes = tuple(
-        QuorumNodeInfo(
-            node.node_id,
-            node.address,
-            node.last_index if node.HasField("last_index") else None,
-            node.lag if node.HasField("lag") else None,
-            node.connected,
-            node.version,
-        )
-        for node in response.nodes
-    )
-    leader_id = response.leader_id if response.HasField("leader_id") else None
-    return QuorumDescription(
-        leader_id,
-        response.term,
-        response.commit_index,
-        nodes,
-        response.metadata_version,
-        tuple(response.metadata_version_held_back_by),
     )
 
 

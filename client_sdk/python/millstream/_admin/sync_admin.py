@@ -69,6 +69,9 @@ class Admin:
 
     describe_cluster = blocking(AsyncAdmin.describe_cluster)
     describe_quorum = blocking(AsyncAdmin.describe_quorum)
+    add_voter = blocking(AsyncAdmin.add_voter)
+    remove_voter = blocking(AsyncAdmin.remove_voter)
+    move_voter = blocking(AsyncAdmin.move_voter)
     describe_brokers = blocking(AsyncAdmin.describe_brokers)
     decommission_broker = blocking(AsyncAdmin.decommission_broker)
     drain_broker = blocking(AsyncAdmin.drain_broker)

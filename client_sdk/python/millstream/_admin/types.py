@@ -114,6 +114,7 @@ class QuorumNodeInfo:
 class QuorumDescription:
     """The metadata quorum. ``leader_id`` is None while there is no leader.
 
+    ``nodes`` are the voters, and ``learners`` the nodes that are being added.
     ``metadata_version`` is 0 if the responding node runs release 0.2.0 or older.
     ``metadata_version_held_back_by`` has one sentence for each node that prevents a higher version.
     """
@@ -124,6 +125,7 @@ class QuorumDescription:
     nodes: tuple[QuorumNodeInfo, ...]
     metadata_version: int = 0
     metadata_version_held_back_by: tuple[str, ...] = ()
+    learners: tuple[QuorumNodeInfo, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

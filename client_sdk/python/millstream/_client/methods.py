@@ -140,6 +140,9 @@ DECOMMISSION_BROKER = Method(
 DRAIN_BROKER = Method(
     _metadata("DrainBroker"), metadata.DrainBrokerRequest, metadata.DrainBrokerResponse
 )
+ALTER_QUORUM = Method(
+    _metadata("AlterQuorum"), metadata.AlterQuorumRequest, metadata.AlterQuorumResponse
+)
 DESCRIBE_QUORUM = Method(
     _metadata("DescribeQuorum"), metadata.DescribeQuorumRequest, metadata.DescribeQuorumResponse
 )

@@ -102,6 +102,34 @@ CONFIG_SOURCE_DEFAULT: ConfigSource.ValueType  # 3
 """Built in."""
 Global___ConfigSource: _TypeAlias = ConfigSource  # noqa: Y015
 
+class _QuorumChange:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _QuorumChangeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_QuorumChange.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    QUORUM_CHANGE_UNSPECIFIED: _QuorumChange.ValueType  # 0
+    """Invalid: the request is rejected."""
+    QUORUM_CHANGE_ADD: _QuorumChange.ValueType  # 1
+    """Add a running metadata node as a learner, and make it a voter once it has caught up."""
+    QUORUM_CHANGE_REMOVE: _QuorumChange.ValueType  # 2
+    """Remove a voter or a learner."""
+    QUORUM_CHANGE_MOVE: _QuorumChange.ValueType  # 3
+    """Record the new address of a member that already runs there."""
+
+class QuorumChange(_QuorumChange, metaclass=_QuorumChangeEnumTypeWrapper):
+    """A change of the quorum's members."""
+
+QUORUM_CHANGE_UNSPECIFIED: QuorumChange.ValueType  # 0
+"""Invalid: the request is rejected."""
+QUORUM_CHANGE_ADD: QuorumChange.ValueType  # 1
+"""Add a running metadata node as a learner, and make it a voter once it has caught up."""
+QUORUM_CHANGE_REMOVE: QuorumChange.ValueType  # 2
+"""Remove a voter or a learner."""
+QUORUM_CHANGE_MOVE: QuorumChange.ValueType  # 3
+"""Record the new address of a member that already runs there."""
+Global___QuorumChange: _TypeAlias = QuorumChange  # noqa: Y015
+
 class _ElectionKind:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -1317,6 +1345,7 @@ class DescribeQuorumResponse(_message.Message):
     NODES_FIELD_NUMBER: _builtins.int
     METADATA_VERSION_FIELD_NUMBER: _builtins.int
     METADATA_VERSION_HELD_BACK_BY_FIELD_NUMBER: _builtins.int
+    LEARNERS_FIELD_NUMBER: _builtins.int
     leader_id: _builtins.int
     """Node id of the leader. Unset: none known."""
     term: _builtins.int
@@ -1329,11 +1358,15 @@ class DescribeQuorumResponse(_message.Message):
     """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuorumNode]:
-        """The nodes."""
+        """The voters."""
 
     @_builtins.property
     def metadata_version_held_back_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it."""
+
+    @_builtins.property
+    def learners(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuorumNode]:
+        """The nodes that receive the log, but are not voters yet."""
 
     def __init__(
         self,
@@ -1344,10 +1377,11 @@ class DescribeQuorumResponse(_message.Message):
         nodes: _abc.Iterable[Global___QuorumNode] | None = ...,
         metadata_version: _builtins.int = ...,
         metadata_version_held_back_by: _abc.Iterable[_builtins.str] | None = ...,
+        learners: _abc.Iterable[Global___QuorumNode] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "commit_index", b"commit_index", "leader_id", b"leader_id", "metadata_version", b"metadata_version", "metadata_version_held_back_by", b"metadata_version_held_back_by", "nodes", b"nodes", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "commit_index", b"commit_index", "leader_id", b"leader_id", "learners", b"learners", "metadata_version", b"metadata_version", "metadata_version_held_back_by", b"metadata_version_held_back_by", "nodes", b"nodes", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015
@@ -1356,8 +1390,60 @@ class DescribeQuorumResponse(_message.Message):
 Global___DescribeQuorumResponse: _TypeAlias = DescribeQuorumResponse  # noqa: Y015
 
 @_typing.final
+class AlterQuorumRequest(_message.Message):
+    """The change to make."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGE_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    change: Global___QuorumChange.ValueType
+    """The type of the change."""
+    node_id: _builtins.int
+    """Id of the metadata node."""
+    address: _builtins.str
+    """The host:port that the node advertises. Empty for a removal."""
+    def __init__(
+        self,
+        *,
+        change: Global___QuorumChange.ValueType = ...,
+        node_id: _builtins.int = ...,
+        address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "change", b"change", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlterQuorumRequest: _TypeAlias = AlterQuorumRequest  # noqa: Y015
+
+@_typing.final
+class AlterQuorumResponse(_message.Message):
+    """The progress of the change."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CATCHING_UP_FIELD_NUMBER: _builtins.int
+    catching_up: _builtins.bool
+    """True if the added node is still a learner, because it has not caught up yet. Repeat the request to make it a voter."""
+    def __init__(
+        self,
+        *,
+        catching_up: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["catching_up", b"catching_up"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlterQuorumResponse: _TypeAlias = AlterQuorumResponse  # noqa: Y015
+
+@_typing.final
 class QuorumNode(_message.Message):
-    """One voter of the quorum."""
+    """One voter or learner of the quorum."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -104,6 +104,11 @@ class MetadataServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumResponse.FromString,
                 _registered_method=True)
+        self.AlterQuorum = channel.unary_unary(
+                '/millstream.v1.MetadataService/AlterQuorum',
+                request_serializer=millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumResponse.FromString,
+                _registered_method=True)
         self.UnregisterNode = channel.unary_unary(
                 '/millstream.v1.MetadataService/UnregisterNode',
                 request_serializer=millstream_dot_v1_dot_metadata__service__pb2.UnregisterNodeRequest.SerializeToString,
@@ -236,6 +241,15 @@ class MetadataServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AlterQuorum(self, request, context):
+        """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+        UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def UnregisterNode(self, request, context):
         """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
         the node has an active session, holds replicas or owns shards.
@@ -348,6 +362,11 @@ def add_MetadataServiceServicer_to_server(servicer, server):
                     servicer.DescribeQuorum,
                     request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumResponse.SerializeToString,
+            ),
+            'AlterQuorum': grpc.unary_unary_rpc_method_handler(
+                    servicer.AlterQuorum,
+                    request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumResponse.SerializeToString,
             ),
             'UnregisterNode': grpc.unary_unary_rpc_method_handler(
                     servicer.UnregisterNode,
@@ -736,6 +755,33 @@ class MetadataService(object):
             '/millstream.v1.MetadataService/DescribeQuorum',
             millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumRequest.SerializeToString,
             millstream_dot_v1_dot_metadata__service__pb2.DescribeQuorumResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AlterQuorum(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.MetadataService/AlterQuorum',
+            millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumRequest.SerializeToString,
+            millstream_dot_v1_dot_metadata__service__pb2.AlterQuorumResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -66,6 +66,11 @@ class MetadataServiceStub:
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]
     """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
+    AlterQuorum: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterQuorumRequest, _metadata_service_pb2.AlterQuorumResponse]
+    """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+    UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+    """
     UnregisterNode: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]
     """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
     the node has an active session, holds replicas or owns shards.
@@ -123,6 +128,11 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]  # type: ignore[assignment]
     """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
+    AlterQuorum: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterQuorumRequest, _metadata_service_pb2.AlterQuorumResponse]  # type: ignore[assignment]
+    """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+    NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+    UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+    """
     UnregisterNode: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]  # type: ignore[assignment]
     """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
     the node has an active session, holds replicas or owns shards.
@@ -255,6 +265,17 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DescribeQuorumResponse, _abc.Awaitable[_metadata_service_pb2.DescribeQuorumResponse]]:
         """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
+
+    @_abc_1.abstractmethod
+    def AlterQuorum(
+        self,
+        request: _metadata_service_pb2.AlterQuorumRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_metadata_service_pb2.AlterQuorumResponse, _abc.Awaitable[_metadata_service_pb2.AlterQuorumResponse]]:
+        """Adds a voter to the metadata quorum, removes one, or records a new address. Repeating a request is harmless. Fails with
+        NODE_IN_USE if the change would leave no reachable majority, with INVALID_REQUEST if the node cannot be a member, with
+        UNKNOWN_NODE for a move of a node that is not a member, and with UNSUPPORTED below metadata version 4.
+        """
 
     @_abc_1.abstractmethod
     def UnregisterNode(

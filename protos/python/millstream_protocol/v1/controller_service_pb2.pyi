@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
 from millstream_protocol.v1 import metadata_command_pb2 as _metadata_command_pb2
+from millstream_protocol.v1 import raft_pb2 as _raft_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -331,6 +332,7 @@ class WatchImageResponse(_message.Message):
     IMAGE_COMPLETE_FIELD_NUMBER: _builtins.int
     ENTRIES_FIELD_NUMBER: _builtins.int
     PULSE_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Version after this message."""
     image_chunk: _builtins.bytes
@@ -343,6 +345,10 @@ class WatchImageResponse(_message.Message):
     def entries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """Committed entries after the image, in order: serialised `MetadataEntry` messages."""
 
+    @_builtins.property
+    def membership(self) -> _raft_pb2.RaftMembership:
+        """The committed membership of the quorum. Set in the first message, and after each change."""
+
     def __init__(
         self,
         *,
@@ -351,10 +357,11 @@ class WatchImageResponse(_message.Message):
         image_complete: _builtins.bool = ...,
         entries: _abc.Iterable[_builtins.bytes] | None = ...,
         pulse_interval_ms: _builtins.int = ...,
+        membership: _raft_pb2.RaftMembership | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "image_chunk", b"image_chunk", "image_complete", b"image_complete", "pulse_interval_ms", b"pulse_interval_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "image_chunk", b"image_chunk", "image_complete", b"image_complete", "membership", b"membership", "pulse_interval_ms", b"pulse_interval_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1075,10 +1082,18 @@ class DescribeQuorumResponse(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     LAST_INDEX_FIELD_NUMBER: _builtins.int
     UNHEARD_NODE_IDS_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
+    INITIAL_VOTER_IDS_FIELD_NUMBER: _builtins.int
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ADVERTISED_ADDRESS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the responding node's folder belongs to."""
     last_index: _builtins.int
     """Index of the last entry in the responding node's log."""
+    node_id: _builtins.int
+    """Id of the responding node. Zero in releases up to 0.2.0."""
+    advertised_address: _builtins.str
+    """The host:port that the responding node advertises. Empty: unknown."""
     @_builtins.property
     def quorum(self) -> _metadata_service_pb2.DescribeQuorumResponse:
         """As this node sees it."""
@@ -1089,6 +1104,14 @@ class DescribeQuorumResponse(_message.Message):
         that do not track this.
         """
 
+    @_builtins.property
+    def membership(self) -> _raft_pb2.RaftMembership:
+        """The newest membership in the responding node's log, which may not be committed yet. Unset in releases up to 0.2.0."""
+
+    @_builtins.property
+    def initial_voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The voters with which the responding node's quorum was formed. Empty in releases up to 0.2.0."""
+
     def __init__(
         self,
         *,
@@ -1096,14 +1119,66 @@ class DescribeQuorumResponse(_message.Message):
         cluster_id: _builtins.str = ...,
         last_index: _builtins.int = ...,
         unheard_node_ids: _abc.Iterable[_builtins.int] | None = ...,
+        membership: _raft_pb2.RaftMembership | None = ...,
+        initial_voter_ids: _abc.Iterable[_builtins.int] | None = ...,
+        node_id: _builtins.int = ...,
+        advertised_address: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["quorum", b"quorum"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership", "quorum", b"quorum"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "last_index", b"last_index", "quorum", b"quorum", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertised_address", b"advertised_address", "cluster_id", b"cluster_id", "initial_voter_ids", b"initial_voter_ids", "last_index", b"last_index", "membership", b"membership", "node_id", b"node_id", "quorum", b"quorum", "unheard_node_ids", b"unheard_node_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DescribeQuorumResponse: _TypeAlias = DescribeQuorumResponse  # noqa: Y015
+
+@_typing.final
+class AlterQuorumRequest(_message.Message):
+    """Changes the members of the quorum."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def change(self) -> _metadata_service_pb2.AlterQuorumRequest:
+        """The public request as it was received."""
+
+    def __init__(
+        self,
+        *,
+        change: _metadata_service_pb2.AlterQuorumRequest | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlterQuorumRequest: _TypeAlias = AlterQuorumRequest  # noqa: Y015
+
+@_typing.final
+class AlterQuorumResponse(_message.Message):
+    """The progress of the change."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def result(self) -> _metadata_service_pb2.AlterQuorumResponse:
+        """The public response."""
+
+    def __init__(
+        self,
+        *,
+        result: _metadata_service_pb2.AlterQuorumResponse | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlterQuorumResponse: _TypeAlias = AlterQuorumResponse  # noqa: Y015
 
 @_typing.final
 class AlterSecurity(_message.Message):

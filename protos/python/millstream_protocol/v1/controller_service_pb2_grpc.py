@@ -61,6 +61,11 @@ class ControllerServiceStub(object):
                 request_serializer=millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumResponse.FromString,
                 _registered_method=True)
+        self.AlterQuorum = channel.unary_unary(
+                '/millstream_server.v1.ControllerService/AlterQuorum',
+                request_serializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.FromString,
+                _registered_method=True)
 
 
 class ControllerServiceServicer(object):
@@ -79,7 +84,8 @@ class ControllerServiceServicer(object):
 
     def WatchImage(self, request, context):
         """Streams the image once, and then every committed entry. While there are no entries, it sends an empty message several times per
-        second, so that the receiver can detect a hung node. Any metadata node serves it.
+        second, so that the receiver can detect a hung node. Any voter serves it. Other metadata nodes send the membership that they
+        know, and then fail with UNAVAILABLE.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -101,6 +107,13 @@ class ControllerServiceServicer(object):
 
     def DescribeQuorum(self, request, context):
         """Describes the quorum as this node sees it. Any metadata node serves it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AlterQuorum(self, request, context):
+        """Changes the members of the quorum on the active controller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -133,6 +146,11 @@ def add_ControllerServiceServicer_to_server(servicer, server):
                     servicer.DescribeQuorum,
                     request_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumResponse.SerializeToString,
+            ),
+            'AlterQuorum': grpc.unary_unary_rpc_method_handler(
+                    servicer.AlterQuorum,
+                    request_deserializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -272,6 +290,33 @@ class ControllerService(object):
             '/millstream_server.v1.ControllerService/DescribeQuorum',
             millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumRequest.SerializeToString,
             millstream__server_dot_v1_dot_controller__service__pb2.DescribeQuorumResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AlterQuorum(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.ControllerService/AlterQuorum',
+            millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumRequest.SerializeToString,
+            millstream__server_dot_v1_dot_controller__service__pb2.AlterQuorumResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -42,7 +42,8 @@ class ControllerServiceStub:
     """
     WatchImage: _grpc.UnaryStreamMultiCallable[_controller_service_pb2.WatchImageRequest, _controller_service_pb2.WatchImageResponse]
     """Streams the image once, and then every committed entry. While there are no entries, it sends an empty message several times per
-    second, so that the receiver can detect a hung node. Any metadata node serves it.
+    second, so that the receiver can detect a hung node. Any voter serves it. Other metadata nodes send the membership that they
+    know, and then fail with UNAVAILABLE.
     """
     ReadBarrier: _grpc.UnaryUnaryMultiCallable[_controller_service_pb2.ReadBarrierRequest, _controller_service_pb2.ReadBarrierResponse]
     """Returns an image version that includes every write that was acknowledged before the call started."""
@@ -50,6 +51,8 @@ class ControllerServiceStub:
     """Executes a write on the active controller. Brokers use it to forward public writes unchanged."""
     DescribeQuorum: _grpc.UnaryUnaryMultiCallable[_controller_service_pb2.DescribeQuorumRequest, _controller_service_pb2.DescribeQuorumResponse]
     """Describes the quorum as this node sees it. Any metadata node serves it."""
+    AlterQuorum: _grpc.UnaryUnaryMultiCallable[_controller_service_pb2.AlterQuorumRequest, _controller_service_pb2.AlterQuorumResponse]
+    """Changes the members of the quorum on the active controller."""
 
 @_typing.type_check_only
 class ControllerServiceAsyncStub(ControllerServiceStub):
@@ -65,7 +68,8 @@ class ControllerServiceAsyncStub(ControllerServiceStub):
     """
     WatchImage: _aio.UnaryStreamMultiCallable[_controller_service_pb2.WatchImageRequest, _controller_service_pb2.WatchImageResponse]  # type: ignore[assignment]
     """Streams the image once, and then every committed entry. While there are no entries, it sends an empty message several times per
-    second, so that the receiver can detect a hung node. Any metadata node serves it.
+    second, so that the receiver can detect a hung node. Any voter serves it. Other metadata nodes send the membership that they
+    know, and then fail with UNAVAILABLE.
     """
     ReadBarrier: _aio.UnaryUnaryMultiCallable[_controller_service_pb2.ReadBarrierRequest, _controller_service_pb2.ReadBarrierResponse]  # type: ignore[assignment]
     """Returns an image version that includes every write that was acknowledged before the call started."""
@@ -73,6 +77,8 @@ class ControllerServiceAsyncStub(ControllerServiceStub):
     """Executes a write on the active controller. Brokers use it to forward public writes unchanged."""
     DescribeQuorum: _aio.UnaryUnaryMultiCallable[_controller_service_pb2.DescribeQuorumRequest, _controller_service_pb2.DescribeQuorumResponse]  # type: ignore[assignment]
     """Describes the quorum as this node sees it. Any metadata node serves it."""
+    AlterQuorum: _aio.UnaryUnaryMultiCallable[_controller_service_pb2.AlterQuorumRequest, _controller_service_pb2.AlterQuorumResponse]  # type: ignore[assignment]
+    """Changes the members of the quorum on the active controller."""
 
 class ControllerServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
@@ -97,7 +103,8 @@ class ControllerServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_controller_service_pb2.WatchImageResponse], _abc.AsyncIterator[_controller_service_pb2.WatchImageResponse]]:
         """Streams the image once, and then every committed entry. While there are no entries, it sends an empty message several times per
-        second, so that the receiver can detect a hung node. Any metadata node serves it.
+        second, so that the receiver can detect a hung node. Any voter serves it. Other metadata nodes send the membership that they
+        know, and then fail with UNAVAILABLE.
         """
 
     @_abc_1.abstractmethod
@@ -123,5 +130,13 @@ class ControllerServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_controller_service_pb2.DescribeQuorumResponse, _abc.Awaitable[_controller_service_pb2.DescribeQuorumResponse]]:
         """Describes the quorum as this node sees it. Any metadata node serves it."""
+
+    @_abc_1.abstractmethod
+    def AlterQuorum(
+        self,
+        request: _controller_service_pb2.AlterQuorumRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_controller_service_pb2.AlterQuorumResponse, _abc.Awaitable[_controller_service_pb2.AlterQuorumResponse]]:
+        """Changes the members of the quorum on the active controller."""
 
 def add_ControllerServiceServicer_to_server(servicer: ControllerServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -79,6 +79,9 @@ class RaftHello(_message.Message):
     TO_NODE_ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     METADATA_VERSIONS_FIELD_NUMBER: _builtins.int
+    INITIAL_VOTER_IDS_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_INDEX_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the caller's folder belongs to."""
     from_node_id: _builtins.int
@@ -87,9 +90,17 @@ class RaftHello(_message.Message):
     """Node id of the intended receiver."""
     version: _builtins.str
     """Version of the caller's software. Empty: unknown."""
+    address: _builtins.str
+    """The caller's address, for a receiver whose log lacks it. Empty if the caller only responds to the receiver's own stream."""
+    membership_index: _builtins.int
+    """Index of the caller's newest membership."""
     @_builtins.property
     def metadata_versions(self) -> _metadata_command_pb2.MetadataVersionReport:
         """The metadata versions that the caller allows. Unset: only version 1."""
+
+    @_builtins.property
+    def initial_voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The voters with which the caller's quorum was formed. They distinguish two quorums with the same cluster id. Empty: unknown."""
 
     def __init__(
         self,
@@ -99,14 +110,91 @@ class RaftHello(_message.Message):
         to_node_id: _builtins.int = ...,
         version: _builtins.str = ...,
         metadata_versions: _metadata_command_pb2.MetadataVersionReport | None = ...,
+        initial_voter_ids: _abc.Iterable[_builtins.int] | None = ...,
+        address: _builtins.str = ...,
+        membership_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["metadata_versions", b"metadata_versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "from_node_id", b"from_node_id", "metadata_versions", b"metadata_versions", "to_node_id", b"to_node_id", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "cluster_id", b"cluster_id", "from_node_id", b"from_node_id", "initial_voter_ids", b"initial_voter_ids", "membership_index", b"membership_index", "metadata_versions", b"metadata_versions", "to_node_id", b"to_node_id", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RaftHello: _TypeAlias = RaftHello  # noqa: Y015
+
+@_typing.final
+class RaftMembership(_message.Message):
+    """The members of the quorum."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VotersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class LearnersEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    VOTERS_FIELD_NUMBER: _builtins.int
+    LEARNERS_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """Index of the entry that introduced this membership. Zero: the initial voters."""
+    @_builtins.property
+    def voters(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]:
+        """The host:port of each voter, by node id."""
+
+    @_builtins.property
+    def learners(self) -> _containers.ScalarMap[_builtins.int, _builtins.str]:
+        """The host:port of each learner, by node id. A learner receives the log, but counts for no majority."""
+
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        voters: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
+        learners: _abc.Mapping[_builtins.int, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "learners", b"learners", "voters", b"voters"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RaftMembership: _TypeAlias = RaftMembership  # noqa: Y015
 
 @_typing.final
 class RaftMessages(_message.Message):
@@ -270,7 +358,7 @@ class RaftEntry(_message.Message):
     term: _builtins.int
     """Term of the leader that created the entry."""
     command: _builtins.bytes
-    """One byte for the kind (0: a `RaftEntryBatch`, 1: a no-op), followed by the content."""
+    """One byte for the kind (0: a `RaftEntryBatch`, 1: a no-op, 16: a `RaftMembership`), followed by the content."""
     def __init__(
         self,
         *,

@@ -49,7 +49,7 @@ class RaftServiceServicer(object):
     def SendMessages(self, request_iterator, context):
         """Carries the messages from one voter to another, in order and at most once. Each voter opens one stream to each other voter. The
         server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. The stream fails with:
-        - PERMISSION_DENIED if the caller is not a voter of this cluster, or does not match its certificate;
+        - PERMISSION_DENIED if the caller is not a metadata node of this cluster, or does not match its certificate;
         - INVALID_ARGUMENT if a message is malformed;
         - ABORTED if a newer stream from the same voter has replaced this one;
         - UNAVAILABLE if the node is stopping.

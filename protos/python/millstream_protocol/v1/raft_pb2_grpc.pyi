@@ -36,7 +36,7 @@ class RaftServiceStub:
     SendMessages: _grpc.StreamUnaryMultiCallable[_raft_pb2.SendMessagesRequest, _raft_pb2.SendMessagesResponse]
     """Carries the messages from one voter to another, in order and at most once. Each voter opens one stream to each other voter. The
     server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. The stream fails with:
-    - PERMISSION_DENIED if the caller is not a voter of this cluster, or does not match its certificate;
+    - PERMISSION_DENIED if the caller is not a metadata node of this cluster, or does not match its certificate;
     - INVALID_ARGUMENT if a message is malformed;
     - ABORTED if a newer stream from the same voter has replaced this one;
     - UNAVAILABLE if the node is stopping.
@@ -50,7 +50,7 @@ class RaftServiceAsyncStub(RaftServiceStub):
     SendMessages: _aio.StreamUnaryMultiCallable[_raft_pb2.SendMessagesRequest, _raft_pb2.SendMessagesResponse]  # type: ignore[assignment]
     """Carries the messages from one voter to another, in order and at most once. Each voter opens one stream to each other voter. The
     server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. The stream fails with:
-    - PERMISSION_DENIED if the caller is not a voter of this cluster, or does not match its certificate;
+    - PERMISSION_DENIED if the caller is not a metadata node of this cluster, or does not match its certificate;
     - INVALID_ARGUMENT if a message is malformed;
     - ABORTED if a newer stream from the same voter has replaced this one;
     - UNAVAILABLE if the node is stopping.
@@ -67,7 +67,7 @@ class RaftServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_raft_pb2.SendMessagesResponse, _abc.Awaitable[_raft_pb2.SendMessagesResponse]]:
         """Carries the messages from one voter to another, in order and at most once. Each voter opens one stream to each other voter. The
         server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. The stream fails with:
-        - PERMISSION_DENIED if the caller is not a voter of this cluster, or does not match its certificate;
+        - PERMISSION_DENIED if the caller is not a metadata node of this cluster, or does not match its certificate;
         - INVALID_ARGUMENT if a message is malformed;
         - ABORTED if a newer stream from the same voter has replaced this one;
         - UNAVAILABLE if the node is stopping.

@@ -30,13 +30,18 @@ class RaftIdentityFile(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     VOTER_IDS_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster."""
     node_id: _builtins.int
     """Id of the node."""
     @_builtins.property
     def voter_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids of all voters, ascending. They cannot change during the life of the cluster."""
+        """Node ids of the voters with which the quorum was formed, ascending."""
+
+    @_builtins.property
+    def membership(self) -> _raft_pb2.RaftMembership:
+        """The committed membership at the time of formatting. It applies until the log has a newer one. Unset: the initial voters."""
 
     def __init__(
         self,
@@ -44,10 +49,11 @@ class RaftIdentityFile(_message.Message):
         cluster_id: _builtins.str = ...,
         node_id: _builtins.int = ...,
         voter_ids: _abc.Iterable[_builtins.int] | None = ...,
+        membership: _raft_pb2.RaftMembership | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "node_id", b"node_id", "voter_ids", b"voter_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "membership", b"membership", "node_id", b"node_id", "voter_ids", b"voter_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -138,6 +144,7 @@ class RaftSnapshotFile(_message.Message):
     LAST_FIELD_NUMBER: _builtins.int
     PREVIOUS_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
     state: _builtins.bytes
     """The state machine's dump."""
     @_builtins.property
@@ -148,16 +155,21 @@ class RaftSnapshotFile(_message.Message):
     def previous(self) -> _raft_pb2.RaftEntry:
         """The entry before it."""
 
+    @_builtins.property
+    def membership(self) -> _raft_pb2.RaftMembership:
+        """The membership at the last entry. Unset: the initial voters."""
+
     def __init__(
         self,
         *,
         last: _raft_pb2.RaftEntry | None = ...,
         previous: _raft_pb2.RaftEntry | None = ...,
         state: _builtins.bytes = ...,
+        membership: _raft_pb2.RaftMembership | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last", "previous", b"previous"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last", b"last", "membership", b"membership", "previous", b"previous"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last", b"last", "previous", b"previous", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last", b"last", "membership", b"membership", "previous", b"previous", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

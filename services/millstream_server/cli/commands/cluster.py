@@ -1,5 +1,4 @@
-"""``millstream cluster`` and ``millstream metadata quorum``: describe the cluster, check its
-health."""
+"""``millstream cluster``: describe the cluster, and check its health."""
 
 import time
 from typing import Annotated, Any
@@ -22,16 +21,6 @@ _NODE_COLUMNS = (
     Column("epoch", "epoch", wide=True, right=True),
     Column("version", "version"),
 )
-_QUORUM_COLUMNS = (
-    Column("node", "nodeId", right=True),
-    Column("address", "address"),
-    Column("leader", "isLeader"),
-    Column("connected", "connected"),
-    Column("last index", "lastIndex", right=True),
-    Column("lag", "lag", right=True),
-    Column("version", "version"),
-)
-_HELD_BACK_COLUMNS = (Column("metadata version is held back because", "cause"),)
 _FINDING_COLUMNS = (Column("severity", "severity"), Column("finding", "text"))
 _WAIT_PERIOD_S = 0.5
 
@@ -89,23 +78,3 @@ def _show(invocation: Invocation, assessment: Assessment) -> None:
         print(title, file=invocation.output.stdout)
     else:
         invocation.output.show(document)
-
-
-def describe_quorum(invocation: Invocation) -> None:
-    """Show the Raft leader, the lag of each voter and the cluster's metadata version."""
-    with invocation.admin() as admin:
-        document = gateway.describe_quorum(admin)
-    leader = document.get("leaderId")
-    rows = [
-        {**node, "isLeader": node["nodeId"] == leader, "version": node["version"] or "unknown"}
-        for node in document["nodes"]
-    ]
-    title = (
-        f"Leader {'none' if leader is None else leader}, term {document['term']}, "
-        f"committed up to {document['commitIndex']}, "
-        f"metadata version {document['metadataVersion'] or 'unknown'}"
-    )
-    tables = [Table(_QUORUM_COLUMNS, rows, title)]
-    if causes := document["metadataVersionHeldBackBy"]:
-        tables.append(Table(_HELD_BACK_COLUMNS, [{"cause": cause} for cause in causes]))
-    invocation.output.show(document, *tables)

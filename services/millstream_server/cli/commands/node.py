@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from millstream_server.cli.invocation.failures import CommandError, Finished
+from millstream_server.cli.invocation.failures import CommandError, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.invocation.properties import parse_assignments
@@ -158,9 +158,19 @@ def format_(
             "and all other metadata nodes must be running.",
         ),
     ] = False,
+    join: Annotated[
+        bool,
+        typer.Option(
+            "--join",
+            help="Format a new metadata node for a cluster that is running. Start the node, and "
+            "then run `millstream metadata quorum add`.",
+        ),
+    ] = False,
     settings: _SETTINGS = None,
 ) -> None:
     """Format a node's data folder before its first start."""
+    if join and replace_disk:
+        raise UsageError("pass either --join or --replace-lost-disk, not both")
     flags = {
         "process.roles": roles,
         "node.id": node_id,
@@ -169,13 +179,17 @@ def format_(
         "cluster.id": cluster_id,
     }
     loaded = load_node_config(config, os.environ, _given(flags, settings))
-    from millstream_server.local_cluster.formatting import format_data_folder, replace_lost_disk
+    from millstream_server.local_cluster.formatting import (
+        format_data_folder,
+        format_for_joining,
+        replace_lost_disk,
+    )
     from millstream_server.node.data_folder import DataFolderError
     from millstream_server.node.format import AlreadyFormattedError
 
     try:
         format_folder = replace_lost_disk if replace_disk else format_data_folder
-        identity = format_folder(loaded.config)
+        identity = (format_for_joining if join else format_folder)(loaded.config)
     except AlreadyFormattedError as error:
         if not if_not_formatted:
             raise CommandError(
@@ -189,6 +203,11 @@ def format_(
     if replace_disk:
         invocation.output.note(
             "Start the node, and keep the other metadata nodes running until it is ready."
+        )
+    if join:
+        invocation.output.note(
+            "Start the node, and then add it with 'millstream metadata quorum add "
+            f"{identity.node_id}@HOST:PORT'."
         )
 
 

@@ -84,6 +84,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("AllocateProducerId", {}, "IDEMPOTENT_WRITE", [CLUSTER]),
     ("FindCoordinator", GROUP, "DESCRIBE", [G]),
     ("DescribeQuorum", {}, "DESCRIBE", [CLUSTER]),
+    ("AlterQuorum", {}, "ALTER", [CLUSTER]),
     ("UnregisterNode", {}, "ALTER", [CLUSTER]),
     ("ElectLeaders", {}, "ALTER", [CLUSTER]),
     ("AlterPartitionReassignments", {}, "ALTER", [CLUSTER]),

@@ -1,0 +1,77 @@
+"""Decides at which addresses a metadata node reaches the others.
+
+The initial voters have the addresses in each node's settings. After the first change, the log has
+the addresses. A wrong address can cost availability but never safety, because the hello of a stream
+names its sender and its receiver.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from millstream_raft.membership.members import Membership
+
+
+class Announcement(Struct, frozen=True):
+    """The address in the hello of an open stream from another node."""
+
+    address: str
+    #: Index of the sender's newest membership.
+    membership_index: int
+
+
+class Route(Struct, frozen=True):
+    """The connection to keep to another metadata node."""
+
+    address: str
+    #: True if the connection exists only to respond to that node's own stream.
+    is_response: bool
+
+
+class AddressBook(Struct, frozen=True):
+    """The addresses in one node's settings."""
+
+    node_id: int
+    #: The nodes in ``controller.quorum.voters``.
+    configured: Mapping[int, str]
+    #: The address that this node advertises; empty if it listens on all interfaces without one.
+    advertised: str = ""
+
+    def resolve(self, membership: Membership, announced: Mapping[int, Announcement]) -> Membership:
+        """Return the membership with the addresses to use. An address is empty if it is unknown."""
+        preferred: dict[int, str] = {}
+        if membership.index == 0 or self._has_moved(membership):
+            preferred = {self.node_id: self.advertised, **self.configured}
+        for peer, hello in announced.items():
+            if 0 < membership.index <= hello.membership_index or not (
+                membership.index or peer in preferred
+            ):
+                preferred[peer] = hello.address
+        voters, learners = (
+            {one: preferred.get(one) or stored for one, stored in members.items()}
+            for members in (membership.voters, membership.learners)
+        )
+        return Membership(membership.index, voters, learners)
+
+    def routes(
+        self, membership: Membership, announced: Mapping[int, Announcement]
+    ) -> dict[int, Route]:
+        """Return the connections to keep, by node id. A member connects to all other members. Every
+        node also responds to the nodes that connect to it, because its log may be too old to name
+        the leader."""
+        routes = {peer: Route(hello.address, True) for peer, hello in announced.items()}
+        if self.node_id in membership.members:
+            for peer, address in self.resolve(membership, announced).members.items():
+                hello = announced.get(peer)
+                if hello is not None and hello.membership_index > membership.index:
+                    address = hello.address
+                if peer != self.node_id and address:
+                    routes[peer] = Route(address, False)
+        return routes
+
+    def _has_moved(self, membership: Membership) -> bool:
+        """True if this node's settings agree on another address for it than the log has. The other
+        nodes may then have moved too, and no majority could record that, so the settings win."""
+        stored = membership.members.get(self.node_id, self.advertised)
+        is_agreed = self.configured.get(self.node_id, self.advertised) == self.advertised
+        return bool(self.advertised) and is_agreed and stored != self.advertised
