@@ -200,7 +200,7 @@ def _encode_identity(identity: RaftIdentity) -> bytes:
         cluster_id=identity.cluster_id,
         node_id=identity.node_id,
         voter_ids=sorted(identity.voter_ids),
-        membership=identity.membership and membership_message(identity.membership),
+        membership=membership_message(identity.membership) if identity.membership else None,
     )
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 

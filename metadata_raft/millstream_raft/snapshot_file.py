@@ -47,7 +47,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
         last=_entry_message(snapshot.last),
         previous=_entry_message(snapshot.previous),
         state=snapshot.state,
-        membership=snapshot.membership and membership_message(snapshot.membership),
+        membership=membership_message(snapshot.membership) if snapshot.membership else None,
     )
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 

@@ -178,7 +178,8 @@ class ControllerClient:
                 continue
             quorum = answer.quorum
             leader = next((one for one in quorum.nodes if one.node_id == quorum.leader_id), None)
-            if leader is not None and leader.node_id == self._channels.node_id_at(address):
+            # Releases up to 0.2.0 do not send their node id.
+            if leader and (leader.node_id == answer.node_id or leader.address == address):
                 return answer
             # A voter remembers its leader until the next election, which needs a majority.
             if leader is not None and not leader.connected:

@@ -99,11 +99,11 @@ class Controller:
         """The error of a node that is not the active controller, with the address of the active one
         if it is known."""
         leader_id = self._consensus.leader_id
+        address = self._consensus.membership.members.get(leader_id or 0)
         metadata = {}
         # A leader that is not active yet cannot help the caller any better than other nodes.
-        if leader_id is not None and leader_id != self._consensus.node_id:
-            if address := self._consensus.membership.members.get(leader_id):
-                metadata = {"leader_id": str(leader_id), "leader_address": address}
+        if address and leader_id != self._consensus.node_id:
+            metadata = {"leader_id": str(leader_id), "leader_address": address}
         return ServiceError(
             Reason.NOT_CONTROLLER,
             f"node {self._identity.node_id} is not the active controller",

@@ -162,6 +162,8 @@ def test_every_rule_of_the_filter_has_a_case():
     elsewhere = {
         Rule.TRUNCATE_ONLY_ON_CONFLICT,  # of the journal
         Rule.KEEP_TAIL_BEHIND_SNAPSHOT,  # of the journal
+        Rule.ONE_CHANGE_AT_A_TIME,  # of the core
+        Rule.OWN_TERM_BEFORE_CHANGE,  # of the core
     }
     assert covered | elsewhere == ALL_RULES
 

@@ -14,6 +14,7 @@ from millstream_raft import pysyncobj_core, pysyncobj_messages
 from millstream_raft.pysyncobj_patches import UnsupportedPySyncObj, check_version, syncobj
 from millstream_raft.raft_codec import MalformedMessage, check_command
 from millstream_raft.raft_config import RaftConfig
+from millstream_raft.raft_messages import KIND_MEMBERSHIP
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped
 
 SOURCES = sorted(Path(millstream_raft.__file__).parent.glob("*.py"))
@@ -118,7 +119,7 @@ def test_pickled_pieces_and_forwarded_commands_are_never_sent():
         assert pysyncobj_messages.from_pysyncobj({"type": kind}) is None
 
 
-@pytest.mark.parametrize("kind", range(2, 256))
+@pytest.mark.parametrize("kind", sorted(set(range(2, 256)) - {KIND_MEMBERSHIP}))
 def test_command_of_another_kind_is_refused(kind):
     with pytest.raises(MalformedMessage):
         check_command(bytes([kind]) + b"payload")

@@ -122,7 +122,6 @@ def test_variables_that_resemble_no_key_are_ignored_and_reported() -> None:
         ({"process.roles": ""}, "process.roles is empty"),
         ({"node.id": "x"}, "node.id = 'x' (from flag)"),
         ({"broker.heartbeat.interval.ms": 2000}, "at most half"),
-        ({"controller.quorum.voters": "2@h:1"}, "not in controller.quorum.voters"),
         ({"controller.quorum.voters": "h:1"}, "is not id@host:port"),
         ({"message.max.bytes": 8 << 20, "request.max.bytes": 65536}, "must not exceed"),
     ],
