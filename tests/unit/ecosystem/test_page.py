@@ -1,0 +1,32 @@
+"""`make ecosystem` runs what docs/kafka-frameworks.md shows, so the page must keep its shape."""
+
+import pytest
+
+from tools.ecosystem.__main__ import FRAMEWORKS
+from tools.ecosystem.page import PAGE, section
+from tools.ecosystem.word_count import StreamProcessor
+
+PROCESSORS = [one for one in FRAMEWORKS.values() if issubclass(one, StreamProcessor)]
+
+
+@pytest.mark.parametrize("framework", FRAMEWORKS.values())
+def test_an_example_connects_only_to_the_cluster_of_the_test(framework) -> None:
+    example = section(framework.title).example_for("cluster:1")
+    assert "cluster:1" in example
+    assert "127.0.0.1" not in example
+
+
+@pytest.mark.parametrize("processor", PROCESSORS)
+def test_an_unsupported_setting_replaces_a_setting_of_the_example(processor) -> None:
+    found = section(processor.title)
+    assert found.unsupported
+    for change in found.unsupported:
+        assert change.setting not in found.example
+        assert change.setting in found.example_for("cluster:1", change)
+
+
+@pytest.mark.parametrize("processor", PROCESSORS)
+def test_the_page_names_the_version_that_is_installed(processor) -> None:
+    lines = PAGE.read_text(encoding="utf-8").splitlines()
+    (row,) = (line for line in lines if line.startswith(f"| [{processor.title}]"))
+    assert f"| {processor.version}" in row

@@ -1,0 +1,1 @@
+"""Runs frameworks that are built on Kafka with the settings in docs/kafka-frameworks.md."""

@@ -1,0 +1,40 @@
+"""Reads the examples and the unsupported settings from docs/kafka-frameworks.md."""
+
+import re
+from dataclasses import dataclass
+
+from tools.figures import ROOT
+
+PAGE = ROOT / "docs/kafka-frameworks.md"
+_ADDRESS = "127.0.0.1:9093"
+_EXAMPLE = re.compile(r"^```\w+\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+_UNSUPPORTED = re.compile(r"^\| `(.+)` \| `(.+)` \| `(.+)` \|$", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Unsupported:
+    """A setting that fails, its error, and the setting that the example has in its place."""
+
+    setting: str
+    error: str
+    instead: str
+
+
+@dataclass(frozen=True)
+class Section:
+    """What the page says about one framework."""
+
+    example: str
+    unsupported: tuple[Unsupported, ...]
+
+    def example_for(self, bootstrap: str, change: Unsupported | None = None) -> str:
+        """Return the example with a cluster's address, and optionally an unsupported setting."""
+        text = self.example.replace(_ADDRESS, bootstrap)
+        return text.replace(change.instead, change.setting) if change else text
+
+
+def section(title: str) -> Section:
+    """Return the section with this heading."""
+    text = PAGE.read_text(encoding="utf-8").partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    (example,) = _EXAMPLE.findall(text)
+    return Section(example, tuple(Unsupported(*row) for row in _UNSUPPORTED.findall(text)))
