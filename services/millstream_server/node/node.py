@@ -38,9 +38,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
 from millstream_server.runtime.monitoring.process_metrics import register_process_metrics
-from millstream_server.runtime.network.addresses import (
-    split_address,
-)
+from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.network.channels import dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer

@@ -24,10 +24,14 @@ def security_warnings(config: NodeConfig) -> Iterator[str]:
         yield f"{key} has no effect, because {reason}"
 
 
+def _requires_certificates(listener: Listener) -> bool:
+    return listener.has_tls and listener.tls_client_auth == "required"
+
+
 def _open_access(config: NodeConfig, listener: Listener, who: str) -> Iterator[str]:
     mode, grpc = listener.authentication_mode, listener.grpc
     remedy = f"set {listener.key('authentication.mode')}=required"
-    if listener.has_tls and listener.tls_client_auth == "required":
+    if _requires_certificates(listener):
         return
     if listener.has_tls and mode == "off":
         yield (
@@ -43,6 +47,11 @@ def _open_access(config: NodeConfig, listener: Listener, who: str) -> Iterator[s
         yield (
             f"{who} has full access, and can create credentials for the other listeners, because "
             f"authentication.mode is off there: {remedy}"
+        )
+    elif mode == "off" and any(map(_requires_certificates, config.all_listeners)):
+        yield (
+            f"{who} has full access, although another listener requires client certificates: "
+            f"{remedy}"
         )
     elif mode == "off" and config.serves_console and grpc and not is_loopback(grpc.bound.host):
         yield (

@@ -173,7 +173,7 @@ def _presented(server: ssl.SSLContext, client: ssl.SSLContext, rejection: str) -
                     waiting.append(side)
             if not waiting:
                 client.check_hostname = True
-                return dict(sides[1].getpeercert() or {})
+                return dict(sides[0].getpeercert() or {})
     except ssl.SSLCertVerificationError as error:
         raise TlsError(f"{rejection}: {error.verify_message}") from None
     except ssl.SSLError as error:
