@@ -1,5 +1,6 @@
 """Which ports and settings ``millstream up`` gives to its nodes. No node is started."""
 
+import re
 import socket
 
 import pytest
@@ -104,3 +105,23 @@ def test_the_console_is_on_unless_the_configuration_turns_it_off(
 def test_no_restart_needs_a_cluster_of_several_processes(up, capsys):
     assert up("--no-restart") is None
     assert "--no-restart needs --brokers" in capsys.readouterr().err
+
+
+def test_named_listeners_get_fixed_ports_that_are_printed(up, port, capsys, monkeypatch):
+    monkeypatch.setenv("MILLSTREAM_LISTENERS", f"127.0.0.1:{port},HOST://127.0.0.1:{port + 1}")
+    monkeypatch.setenv("MILLSTREAM_ADVERTISED__LISTENERS", "HOST://localhost:19092")
+    assert up() not in (None, f"127.0.0.1:{port + 1}"), "the named listener has the next port"
+    assert "gRPC clients of the listener HOST use localhost:19092" in capsys.readouterr().err
+    kafka = ("-X", "kafka.listener=127.0.0.1:0,HOST://127.0.0.1:0")
+    assert not up(*kafka).endswith(":0")
+    assert re.search(
+        r"Kafka clients of the listener HOST use localhost:[1-9]", capsys.readouterr().err
+    )
+
+
+def test_named_listeners_are_rejected_where_they_would_be_ignored_or_unsafe(up, port, capsys):
+    listeners = ("-X", f"listeners=127.0.0.1:{port},HOST://127.0.0.1:0")
+    assert up("--brokers", 1, *listeners) is None
+    assert "with --brokers each node has one listener" in capsys.readouterr().err
+    assert up("--secure", *listeners, "-X", "listener.name.host.tls.enable=false") is None
+    assert "--secure gives all listeners the same security" in capsys.readouterr().err
