@@ -5,6 +5,8 @@ from pathlib import Path
 from millstream import Admin, NewTopic, Producer, TopicPartition
 from millstream_server.cli.main import main
 from millstream_server.local_cluster.supervisor import LocalCluster
+from millstream_server.node.config_sources import load_config
+from tests.cluster.manual import ROOT, examples
 from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, wait_until
 
 # Node 1 is the metadata node.
@@ -71,3 +73,11 @@ def test_writes_continue_and_new_partitions_stay_spread_while_a_host_is_down(
                 cluster.restart(cluster.node_by_id(node_id).name)
             wait_until(lambda: admin.describe_health().status == "OK", "the host has caught up")
             assert is_spread(admin)
+
+
+def test_the_settings_of_a_second_broker_in_the_manual_are_valid(tmp_path: Path) -> None:
+    (example,) = examples(ROOT / "docs/sizing.md")
+    path = tmp_path / str(example.output)
+    path.write_text(example.code)
+    config = load_config(str(path), {}, {}).config
+    assert (config.node_id, config.rack) == (4, "host-1")
