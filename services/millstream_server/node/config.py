@@ -642,7 +642,13 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 "set all of tls.certificate.file, tls.key.file and tls.ca.file, or none of them"
             )
-        check_listeners(self)
+        check_listeners(
+            self.all_listeners,
+            advertises=set(self.process_roles) != {"metadata"},
+            authorization_mode=self.authorization_mode,
+            admin_listener=self.admin_listener,
+            own_voter_address=self.voters.get(self.node_id),
+        )
         if self.plaintext_allow:
             return
         if self.admin_listener and not is_loopback(split_address(self.admin_listener)[0]):
@@ -654,7 +660,7 @@ class NodeConfig(BaseModel):
     @property
     def all_listeners(self) -> list[Listener]:
         """The listeners with their addresses and security settings, beginning with the first."""
-        return listeners_of(self)
+        return listeners_of(self.model_dump(by_alias=True), opens_kafka=self.speaks_kafka)
 
     @property
     def node_address(self) -> str:

@@ -1,36 +1,37 @@
 """Rejects settings of listeners that cannot work or are unsafe. This module does no I/O."""
 
-from __future__ import annotations
-
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 from millstream_server.node.listener_syntax import Entry, override_key
 from millstream_server.node.listeners import PROTOCOL_NAMES, Listener
 from millstream_server.runtime.network.addresses import EVERYWHERE, is_loopback, split_address
 
-if TYPE_CHECKING:
-    from millstream_server.node.config import NodeConfig
 
-
-def check_listeners(config: NodeConfig) -> None:
-    """Raise a ValueError that says what to change."""
-    listeners = config.all_listeners
+def check_listeners(
+    listeners: list[Listener],
+    *,
+    advertises: bool,
+    authorization_mode: str,
+    admin_listener: str,
+    own_voter_address: str | None,
+) -> None:
+    """Raise a ValueError that says what to change. ``advertises`` is false for a node that has only
+    the metadata role."""
     for listener in listeners:
         if listener.ports:
             _check_tls_files(listener)
             _check_protocol_names(listener)
             _check_plaintext(listener)
-        if set(config.process_roles) != {"metadata"}:  # such a node advertises nothing
+        if advertises:
             _check_advertised(listener)
-        if config.authorization_mode != "off" and listener.authentication_mode == "off":
+        if authorization_mode != "off" and listener.authentication_mode == "off":
             where = f" on every listener, but {listener.label} has none" if listeners[1:] else ""
             raise ValueError(
-                f"authorization.mode={config.authorization_mode} needs authentication.mode="
+                f"authorization.mode={authorization_mode} needs authentication.mode="
                 f"optional or required{where}"
             )
-    _check_distinct(listeners, config.admin_listener)
-    _check_own_voter(listeners, config.voters.get(config.node_id))
+    _check_distinct(listeners, admin_listener)
+    _check_own_voter(listeners, own_voter_address)
 
 
 def _check_tls_files(listener: Listener) -> None:

@@ -5,15 +5,15 @@ A listener has a gRPC port, a Kafka port or both, and one set of security settin
 never sent to them, so it may have none. ``listener_checks`` rejects unsafe combinations.
 """
 
-from __future__ import annotations
-
-from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Callable, Collection, Mapping
+from typing import Any, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_server.node.listener_syntax import (
+    OVERRIDABLE,
+    OVERRIDE_PREFIX,
     Entry,
     Overrides,
     format_entries,
@@ -23,9 +23,6 @@ from millstream_server.node.listener_syntax import (
 )
 from millstream_server.runtime.network.addresses import EVERYWHERE, join_address
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode, ListenerPolicy
-
-if TYPE_CHECKING:
-    from millstream_server.node.config import NodeConfig
 
 #: Kafka uses the names of its security protocols as the default names of listeners.
 PROTOCOL_NAMES = frozenset({"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"})
@@ -99,10 +96,10 @@ class Listener(Struct, frozen=True):
         return override_key(self.name, setting) if is_own else setting
 
 
-def listeners_of(config: NodeConfig) -> list[Listener]:
-    """Return the listeners of a node, beginning with the first listener. Raises ValueError if the
-    names in the settings do not match."""
-    entries = parse_entries(config.listeners)
+def listeners_of(settings: Mapping[str, Any], *, opens_kafka: bool) -> list[Listener]:
+    """Return the listeners of a node with these settings, beginning with the first listener.
+    Raises ValueError if the names in the settings do not match."""
+    entries = parse_entries(settings["listeners"])
     if not entries:
         raise ValueError("listeners is empty: set it to host:port")
     if not all(entry.name for entry in entries[1:]):
@@ -112,7 +109,7 @@ def listeners_of(config: NodeConfig) -> list[Listener]:
         )
     first = entries[0].name
     bound = {entry.name: entry for entry in entries}
-    advertised = _by_name("advertised.listeners", config.advertised_listeners, first, bound)
+    advertised = _by_name("advertised.listeners", settings["advertised.listeners"], first, bound)
     _check_bound("advertised.listeners", advertised, "listeners", bound)
     grpc = {
         name: Port(
@@ -120,19 +117,23 @@ def listeners_of(config: NodeConfig) -> list[Listener]:
         )
         for name, entry in bound.items()
     }
-    kafka = _kafka_ports(config, first, grpc, advertised)
+    kafka = _kafka_ports(settings, first, grpc, advertised)
     names = list({**grpc, **kafka})
-    overrides = parse_overrides(config.model_extra or {})
+    overrides = parse_overrides(
+        {key: value for key, value in settings.items() if key.startswith(OVERRIDE_PREFIX)}
+    )
     for name in overrides.keys() - set(filter(None, names)):
         raise ValueError(
             f"{override_key(name, '*')} is set, but neither listeners nor kafka.listener has a "
             f"separate listener with the name {name}"
         )
     listeners = [
-        _listener(config, name, name == first, grpc.get(name), kafka.get(name), overrides.get(name))
+        _listener(
+            settings, name, name == first, grpc.get(name), kafka.get(name), overrides.get(name)
+        )
         for name in names
     ]
-    return listeners if config.speaks_kafka else [replace(one, kafka=None) for one in listeners]
+    return listeners if opens_kafka else [replace(one, kafka=None) for one in listeners]
 
 
 def with_ports(text: str, port_of: Callable[[str, int], int]) -> str:
@@ -172,11 +173,11 @@ def _check_bound(
 
 
 def _kafka_ports(
-    config: NodeConfig, first: str, grpc: dict[str, Port], grpc_advertised: Collection[str]
+    settings: Mapping[str, Any], first: str, grpc: dict[str, Port], grpc_advertised: Collection[str]
 ) -> dict[str, Port]:
-    bound = _by_name("kafka.listener", config.kafka_listener, first, grpc)
+    bound = _by_name("kafka.listener", settings["kafka.listener"], first, grpc)
     key = "kafka.advertised.listener"
-    advertised = _by_name(key, config.kafka_advertised_listener, first, {*grpc, *bound})
+    advertised = _by_name(key, settings[key], first, {*grpc, *bound})
     if not bound:  # the Kafka port can be disabled without removing its advertised address
         advertised.pop(first, None)
     _check_bound(key, advertised, "kafka.listener", bound)
@@ -190,7 +191,7 @@ def _kafka_ports(
 
 
 def _listener(
-    config: NodeConfig,
+    settings: Mapping[str, Any],
     name: str,
     is_first: bool,
     grpc: Port | None,
@@ -198,11 +199,8 @@ def _listener(
     overrides: Overrides | None,
 ) -> Listener:
     overrides = overrides or Overrides()
-    own = overrides.model_dump(exclude_none=True)
-    settings = {
-        setting: own.get(setting, getattr(config, setting))
-        for setting in Overrides.model_fields
-        if setting != "tls_enable"
-    }
-    has_tls = own.get("tls_enable", bool(settings["tls_certificate_file"]))
-    return Listener(name, is_first, grpc, kafka, overrides, has_tls, **settings)
+    inherited = {setting: settings[setting] for setting in OVERRIDABLE if setting in settings}
+    values = inherited | overrides.model_dump(by_alias=True, exclude_none=True)
+    has_tls = values.pop("tls.enable", bool(values["tls.certificate.file"]))
+    fields = {setting.replace(".", "_"): value for setting, value in values.items()}
+    return Listener(name, is_first, grpc, kafka, overrides, has_tls, **fields)
