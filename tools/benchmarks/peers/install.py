@@ -1,5 +1,6 @@
 """Installs programs and packages with their registries' own clients."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -7,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 _TIMEOUT_S = 900
+_COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
 
 class NotInstalledError(Exception):
@@ -22,7 +24,7 @@ def program(name: str) -> str:
 
 
 def run(command: Sequence[str], environment: Mapping[str, str] | None = None) -> str:
-    """Run an installer and return its output. Raises NotInstalledError with its last line."""
+    """Run an installer and return its output. Raises NotInstalledError with the reason."""
     done = subprocess.run(
         command,
         env=None if environment is None else dict(environment),
@@ -35,7 +37,10 @@ def run(command: Sequence[str], environment: Mapping[str, str] | None = None) ->
         check=False,
     )
     if done.returncode:
-        said = [line.strip() for line in done.stdout.splitlines() if line.strip()]
+        lines = _COLOR.sub("", done.stdout).splitlines()
+        said = [line.strip() for line in lines if line.strip()]
+        # Maven gives the reason first, and general advice after it.
+        said = [line for line in said if line.startswith("[ERROR]")][:1] or said
         name = Path(command[0]).name
         raise NotInstalledError(f"{name} failed: {said[-1] if said else done.returncode}")
     return done.stdout

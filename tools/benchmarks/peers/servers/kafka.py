@@ -2,12 +2,12 @@
 
 import base64
 import uuid
+from collections.abc import Sequence
 from pathlib import Path
 
 from tools.benchmarks.peers.install import program, run
 from tools.benchmarks.peers.servers.peer import NODES, Servers, StartError
 
-_VERSION = "4.3.1"
 _FORMAT_TIMEOUT_S = 120
 _LOGGING = """status = error
 appender.console.type = Console
@@ -26,6 +26,20 @@ class KafkaServers(Servers):
     nodes = NODES
     # The JVM compiles the hot code only after many requests.
     warm_up_runs = 8
+    version = "4.3.1"
+    # Options for Maven, such as a profile of kafka_pom.xml.
+    maven_options: Sequence[str] = ()
+    # The options of Kafka's start script, with a heap small enough for three nodes on one machine.
+    jvm_options: Sequence[str] = (
+        "-server",
+        "-Xms256m",
+        "-Xmx768m",
+        "-XX:+UseG1GC",
+        "-XX:MaxGCPauseMillis=20",
+        "-XX:InitiatingHeapOccupancyPercent=35",
+    )
+    # Further lines of each node's properties file.
+    settings: Sequence[str] = ()
 
     @classmethod
     def install(cls, programs: Path) -> str:
@@ -35,7 +49,7 @@ class KafkaServers(Servers):
             goal = ["dependency:copy-dependencies", "-DincludeScope=runtime"]
             target = f"-DoutputDirectory={programs}"
             maven = [program("mvn"), "--quiet", "--batch-mode", "--file", str(pom)]
-            run([*maven, f"-Dkafka.version={_VERSION}", *goal, target])
+            run([*maven, *cls.maven_options, f"-Dkafka.version={cls.version}", *goal, target])
         run([java, "-version"])
         # A reused folder may contain a different version.
         (server,) = programs.glob("kafka_*.jar")
@@ -52,7 +66,7 @@ class KafkaServers(Servers):
             config = self._config(node)
             config.write_text(self._properties(node, port, controllers[node - 1], voters))
             options = ["format", "--cluster-id", cluster_id, "--config", str(config)]
-            command = self._java("kafka.tools.StorageTool", *options)
+            command = self.java("kafka.tools.StorageTool", *options)
             formatting.append(self.launch(f"format-{node}", command))
         for process in formatting:
             if not process.wait(_FORMAT_TIMEOUT_S) or process.exit_code:
@@ -61,7 +75,7 @@ class KafkaServers(Servers):
         for node in range(1, self.nodes + 1):
             self.launch(
                 str(node),
-                self._java("kafka.Kafka", str(self._config(node))),
+                self.java("kafka.Kafka", str(self._config(node))),
                 {"LOG_DIR": str(self.folder)},
             )
         for node, port in enumerate(brokers, 1):
@@ -74,17 +88,11 @@ class KafkaServers(Servers):
     def _config(self, node: int) -> Path:
         return self.folder / f"{node}.properties"
 
-    def _java(self, main: str, *arguments: str) -> list[str]:
-        """Return a Java command with the options of Kafka's start script, and a heap small enough
-        for three nodes on one machine."""
+    def java(self, main: str, *arguments: str) -> list[str]:
+        """Return the command that runs one of Kafka's main classes."""
         return [
             program("java"),
-            "-server",
-            "-Xms256m",
-            "-Xmx768m",
-            "-XX:+UseG1GC",
-            "-XX:MaxGCPauseMillis=20",
-            "-XX:InitiatingHeapOccupancyPercent=35",
+            *self.jvm_options,
             "-Djava.awt.headless=true",
             f"-Dlog4j2.configurationFile=file:{self.folder}/log4j2.properties",
             "-cp",
@@ -95,6 +103,7 @@ class KafkaServers(Servers):
 
     def _properties(self, node: int, port: int, controller_port: int, voters: str) -> str:
         majority = self.nodes // 2 + 1
+        settings = "\n".join(self.settings)
         return f"""process.roles=broker,controller
 node.id={node}
 controller.quorum.voters={voters}
@@ -112,4 +121,5 @@ transaction.state.log.replication.factor={self.nodes}
 transaction.state.log.min.isr={majority}
 transaction.state.log.num.partitions=3
 group.initial.rebalance.delay.ms=0
+{settings}
 """
