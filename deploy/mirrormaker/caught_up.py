@@ -1,0 +1,200 @@
+"""Wait until MirrorMaker has copied every record that the source cluster holds now.
+
+The log end offsets of the two clusters cannot show this, because a record's offset differs between
+them. This program reads the progress that MirrorMaker stores in the target cluster, and checks that
+no committed record follows it in the source. It writes to neither cluster, and needs the package
+confluent-kafka. See docs/migrating-from-kafka.md.
+"""
+
+# ruff: noqa: T201
+
+import argparse
+import json
+import re
+import sys
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing
+from pathlib import Path
+
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    IsolationLevel,
+    KafkaError,
+    KafkaException,
+    Message,
+    TopicPartition,
+)
+from confluent_kafka.admin import AdminClient, OffsetSpec
+
+Partition = tuple[str, int]
+Settings = dict[str, str]
+
+# "old" is the alias of the source cluster in mirrormaker.properties.
+PROGRESS_TOPIC = "mm2-offsets.old.internal"
+_NEVER_COPIED = re.compile(r"__.*|\..*|mm2.*\.internal|.*\.checkpoints\.internal|.*\.replica")
+_TIMEOUT_S = 60
+_INTERVAL_S = 2
+
+
+class CheckError(Exception):
+    """The check failed or could not be made. The message gives the reason."""
+
+
+def selected(topics: Iterable[str], expression: str) -> list[str]:
+    """Return the topics that MirrorMaker copies if its setting ``topics`` has this value."""
+    wanted = re.compile("|".join(part.strip() for part in expression.split(",")))
+    return [name for name in topics if wanted.fullmatch(name) and not _NEVER_COPIED.fullmatch(name)]
+
+
+def positions(progress: Iterable[tuple[bytes, bytes | None]]) -> dict[Partition, int]:
+    """Return the next source offset to copy in each partition, given the keys and values of
+    MirrorMaker's progress topic."""
+    found: dict[Partition, int] = {}
+    for key, value in progress:
+        connector, source = json.loads(key)
+        if connector == "MirrorSourceConnector":
+            partition = source["topic"], source["partition"]
+            if value is None:
+                found.pop(partition, None)
+            else:
+                found[partition] = json.loads(value)["offset"] + 1
+    return found
+
+
+def _partitions(settings: Settings, expression: str) -> list[Partition]:
+    topics = AdminClient(settings).list_topics(timeout=_TIMEOUT_S).topics
+    names = selected(topics, expression)
+    if not names:
+        raise CheckError(f"no topic of the source cluster matches {expression!r}")
+    return [(name, number) for name in names for number in topics[name].partitions]
+
+
+def _end_offsets(settings: Settings, expression: str) -> dict[Partition, int]:
+    """Return the high watermarks, which include the records of open transactions."""
+    admin = AdminClient(settings)
+    asked = {TopicPartition(*one): OffsetSpec.latest() for one in _partitions(settings, expression)}
+    results = admin.list_offsets(
+        asked, isolation_level=IsolationLevel.READ_UNCOMMITTED, request_timeout=_TIMEOUT_S
+    )
+    return {(one.topic, one.partition): end.result().offset for one, end in results.items()}
+
+
+def _read(
+    settings: Settings, starts: Mapping[Partition, int], *, first_only: bool
+) -> Iterator[Message]:
+    """Yield each partition's committed records, and then an event for its end."""
+    own = {
+        "group.id": "mirrormaker-caught-up",  # required, but the group is never joined
+        "enable.auto.commit": False,
+        "enable.partition.eof": True,
+        "auto.offset.reset": "earliest",
+        "isolation.level": "read_committed",
+    }
+    with closing(Consumer({**settings, **own})) as consumer:
+        consumer.assign([TopicPartition(*one, offset) for one, offset in starts.items()])
+        unfinished = set(starts)
+        while unfinished:
+            message = consumer.poll(_TIMEOUT_S)
+            if message is None:
+                raise CheckError(f"{settings['bootstrap.servers']} sent nothing for {_TIMEOUT_S} s")
+            error = message.error()
+            if error and error.code() != KafkaError._PARTITION_EOF:
+                raise KafkaException(error)
+            partition = message.topic(), message.partition()
+            if partition in unfinished:
+                yield message
+                if error or first_only:
+                    unfinished.remove(partition)
+                    consumer.pause([TopicPartition(*partition)])
+
+
+def _progress(target: Settings) -> dict[Partition, int]:
+    topic = AdminClient(target).list_topics(timeout=_TIMEOUT_S).topics.get(PROGRESS_TOPIC)
+    if topic is None:
+        print(f"The target has no topic {PROGRESS_TOPIC} yet. Is MirrorMaker running?", flush=True)
+        return {}
+    starts = {(PROGRESS_TOPIC, number): OFFSET_BEGINNING for number in topic.partitions}
+    messages = _read(target, starts, first_only=False)
+    return positions((one.key(), one.value()) for one in messages if not one.error())
+
+
+def _behind(
+    source: Settings, target: Settings, ends: Mapping[Partition, int]
+) -> dict[Partition, int]:
+    """Return the number of offsets that remain, for each partition that is not copied up to its
+    offset in ``ends``."""
+    copied = _progress(target)
+    starts = {
+        partition: copied.get(partition, OFFSET_BEGINNING)
+        for partition, end in ends.items()
+        if copied.get(partition, 0) < end
+    }
+    # Transaction markers and aborted records have offsets but are not copied, so look for the next
+    # committed record. An open transaction makes the partition end early, and so counts as behind.
+    following = {
+        (one.topic(), one.partition()): one.offset()
+        for one in _read(source, starts, first_only=True)
+    }
+    return {one: ends[one] - offset for one, offset in following.items() if offset < ends[one]}
+
+
+def _wait(source: Settings, target: Settings, topics: str, *, final: bool) -> None:
+    ends = _end_offsets(source, topics)
+    while behind := _behind(source, target, ends):
+        topic, number = max(behind, key=behind.__getitem__)
+        print(
+            f"{sum(behind.values())} offsets remain in {len(behind)} partitions, "
+            f"most of all in {topic}:{number}.",
+            flush=True,
+        )
+        time.sleep(_INTERVAL_S)
+    if final:
+        # Give a producer that is still running the time to show itself.
+        time.sleep(_INTERVAL_S)
+        now = _end_offsets(source, topics)
+        if grown := sorted({one[0] for one, end in now.items() if end != ends.get(one, 0)}):
+            raise CheckError(f"producers still write to {', '.join(grown)} in the source cluster")
+    print(f"MirrorMaker has caught up in all {len(ends)} partitions.")
+
+
+def _settings(bootstrap_servers: str, file: Path | None) -> Settings:
+    settings = {"bootstrap.servers": bootstrap_servers}
+    for number, line in enumerate(file.read_text().splitlines() if file else (), 1):
+        if line.strip() and not line.lstrip().startswith("#"):
+            name, equals, value = line.partition("=")
+            if not equals:
+                raise CheckError(f"{file}:{number}: expected NAME=VALUE")
+            settings[name.strip()] = value.strip()
+    return settings
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("source", help="bootstrap servers of the source cluster")
+    parser.add_argument("target", help="bootstrap servers of the target cluster")
+    parser.add_argument("topics", help="the regular expression that MirrorMaker was given")
+    parser.add_argument(
+        "--final", action="store_true", help="fail if the source receives records in the meantime"
+    )
+    for side in ("source", "target"):
+        parser.add_argument(
+            f"--{side}-config",
+            type=Path,
+            metavar="FILE",
+            help=f"librdkafka settings for the {side} cluster, such as credentials",
+        )
+    given = parser.parse_args()
+    try:
+        source = _settings(given.source, given.source_config)
+        target = _settings(given.target, given.target_config)
+        _wait(source, target, given.topics, final=given.final)
+    except (CheckError, KafkaException, OSError, re.error) as error:
+        print(f"{parser.prog}: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""``make migration``: follows docs/migrating-from-kafka.md with a real Kafka, there and back."""
