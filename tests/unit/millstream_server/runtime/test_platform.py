@@ -172,6 +172,18 @@ with ReservedPorts() as reserved, socket.create_server(("127.0.0.1", port := res
     assert printed_on(mac, code).split() == ["50", "True", "taken"]
 
 
+def test_an_option_that_a_reset_connection_rejects_is_skipped(mac):
+    code = """
+import errno
+class Failing:
+    def setsockopt(self, *option):
+        raise OSError(getattr(errno, sys.argv[1]), sys.argv[1])
+platform.set_keepalive_times(Failing(), 30, 10, 3)
+"""
+    assert run_on(mac, code, "EINVAL").returncode == 0
+    assert "OSError" in run_on(mac, code, "EBADF").stderr
+
+
 @pytest.fixture
 def parent(mac):
     """A process whose stdout is held only by its child and the child's watcher."""
