@@ -1,4 +1,4 @@
-# Millstream. `make help` lists the targets. Everything runs in the virtual environment $(VENV).
+# Millstream. `make help` lists the targets. Most of them run in the virtual environment $(VENV).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 # The Python that creates the environment. The default is the first of PYTHONS that is new enough.
@@ -6,6 +6,8 @@ PYTHON ?=
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3
 VENV ?= .venv
 BIN := $(abspath $(VENV))/bin
+# `make demo` and `make dist` use this environment, which has only the server and the command line.
+SMALL_VENV ?= build/venv
 # Container images often set this variable. Every node and command would then compile its source again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -16,15 +18,28 @@ help: ## List the targets
 .PHONY: setup
 setup: $(VENV)/.installed ## Create the virtual environment with all dependencies
 
+# Creates the environment $(1) if necessary, and installs Millstream into it with the extras $(2).
+define install
+@test -x $(1)/bin/python || { for one in $(PYTHONS); do \
+    $$one -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
+      && exec $$one -m venv $(1); \
+  done; echo "Millstream needs Python 3.11 or newer: name one with PYTHON=" >&2; exit 1; }
+@set -o pipefail; $(1)/bin/python -m pip install --disable-pip-version-check --editable '.[$(2)]' \
+  | while read -r step name _; do case $$step in \
+      Collecting) echo "  $${name%%[!A-Za-z0-9_.-]*}";; \
+      Installing) [ "$$name" != collected ] || echo "  installing";; \
+    esac; done >&2
+@touch $(1)/.installed
+endef
+
 $(VENV)/.installed: pyproject.toml
 	@echo "setting up $(VENV): about a hundred packages, a minute or two" >&2
-	@test -x $(BIN)/python || { for one in $(PYTHONS); do \
-	    $$one -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null \
-	      && exec $$one -m venv $(VENV); \
-	  done; echo "Millstream needs Python 3.11 or newer: name one with PYTHON=" >&2; exit 1; }
-	@set -o pipefail; $(BIN)/python -m pip install --disable-pip-version-check --editable '.[dev]' \
-	  | sed -un 's/^Collecting \([A-Za-z0-9_.-]*\).*/  \1/p; s/^Installing collected.*/  installing/p' >&2
-	@touch $@
+	$(call install,$(VENV),dev)
+
+SMALL_EXTRAS := server,cli
+$(SMALL_VENV)/.installed: pyproject.toml
+	@echo "setting up $(SMALL_VENV) with the server and the command line" >&2
+	$(call install,$(SMALL_VENV),$(SMALL_EXTRAS))
 
 .PHONY: proto
 proto: setup ## Generate the Python code for the protos
@@ -45,6 +60,10 @@ kafka-messages: setup ## Generate the readers and writers of Kafka's messages
 .PHONY: release-protos
 release-protos: setup ## Save the protos of a release, which `make check` compares later versions with
 	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
+
+.PHONY: dist
+dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release in dist/, and upload nothing: ONLY REPOSITORY_URL
+	@$(SMALL_VENV)/bin/python -m tools.release
 
 .PHONY: fmt
 fmt: setup ## Format the code and apply the linter's automatic fixes
@@ -82,7 +101,7 @@ shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with 
 	@$(BIN)/python -m tools.shippers
 
 .PHONY: migration
-migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and compare every record and offset
+migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and compare every record and offset: KAFKA_VERSION PROGRAMS FOLDER
 	@$(BIN)/python -m tools.migration
 
 .PHONY: ecosystem
@@ -120,8 +139,8 @@ alerts: setup ## Generate the alert rules for the Prometheus operator of Kuberne
 # Programs that print measurements. Their last line of stdout is one JSON object.
 
 .PHONY: demo
-demo: setup ## Ship real logs through a cluster of eight processes: RECORDS LOGS KEEP KILL DEMO_TAMPER
-	@$(BIN)/python -m tools.demo
+demo: $(SMALL_VENV)/.installed ## Ship real logs through a cluster of eight processes: RECORDS LOGS KEEP KILL DEMO_TAMPER
+	@$(SMALL_VENV)/bin/python -m tools.demo
 
 .PHONY: bench
 bench: setup ## Measure throughput, CPU and latency, compared with a minimal server: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE

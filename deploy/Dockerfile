@@ -2,6 +2,7 @@
 FROM python:3.11-slim-bookworm AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
+COPY tools/release/build_hook.py tools/release/
 COPY client_sdk/python client_sdk/python
 COPY protos/python protos/python
 COPY services services

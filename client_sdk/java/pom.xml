@@ -8,7 +8,7 @@
 
   <name>Millstream Java SDK</name>
   <description>Producer and consumer for Millstream, a Kafka-shaped log over gRPC.</description>
-  <url>https://millstream.dev</url>
+  <url>${repository.url}</url>
   <licenses>
     <license>
       <name>Apache-2.0</name>

@@ -5,6 +5,7 @@ packages of the wheel and to the distributions that pyproject.toml requires for 
 """
 
 import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -86,12 +87,13 @@ def own_paths(distribution):
 
 @pytest.fixture
 def install(tmp_path):
-    """Installs an extra; returns a function that runs code there and returns its output."""
+    """Installs extras; returns a function that runs code there and returns its output."""
 
-    def install(extra):
+    def install(*extras):
         site = tmp_path / "site"
         found = set()
-        required("millstream", extra, found)
+        for extra in extras:
+            required("millstream", extra, found)
         packages = PYPROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
         links = {Path(one).name: ROOT / one for one in packages}
         for name in {name for name, _ in found}:
@@ -173,3 +175,9 @@ def test_server(install):
         "millstream_raft",
     )
     run(SERVE)
+
+
+def test_the_small_environment_of_the_makefile_suffices_for_demo_and_dist(install):
+    extras = re.findall(r"^SMALL_EXTRAS := (.*)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    imports = "import tools.demo.__main__, tools.release.__main__"
+    install(*extras[0].split(","))(f"import sys; sys.path.append({str(ROOT)!r}); {imports}")

@@ -1,0 +1,1 @@
+"""``make dist``: builds and checks everything that a release publishes, and uploads nothing."""
