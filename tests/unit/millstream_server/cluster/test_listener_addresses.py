@@ -8,11 +8,13 @@ import grpc
 import pytest
 from kio.schema.errors import ErrorCode
 
-from millstream import Admin, MillstreamError, NewTopic, Producer
+from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream_metadata.image import EMPTY_IMAGE
 from millstream_protocol.errors import ServiceError
+from millstream_server.cluster.listener_addresses import quorum_for
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.network.ports import ReservedPorts
 from millstream_server.runtime.rpc.callers import Caller, Callers
@@ -21,7 +23,7 @@ from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from tests.fakes.kafka_admin import BROKER, KafkaAdmin
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.kafka_partitions import Requests, ask
-from tests.fakes.reading import until
+from tests.fakes.reading import read, until
 from tests.security.secured import Client, error_from
 
 TWO = "127.0.0.1:0,EXTERNAL://127.0.0.1:0"
@@ -167,6 +169,12 @@ def test_a_node_that_lacks_the_listener_causes_clear_errors_until_it_restarts_wi
         assert ask(kafka, near.fetch(0, rack_id="rack3")).preferred_read_replica == -1
 
         producer = stack.enter_context(Producer(bootstrap_servers=address))
+        producer.send("near", b"from the leader").result(120)
+        with Consumer(
+            bootstrap_servers=address, client_rack="rack3", auto_offset_reset="earliest"
+        ) as consumer:
+            consumer.assign([TopicPartition("near", 0)])
+            assert read(consumer, 1) == ["from the leader"]
         waiting_record = producer.send("far", b"x")
         cluster.add_listener(SECOND_BROKER)
         assert waiting_record.result(120).offset == 0
@@ -204,6 +212,15 @@ async def test_only_inside_clients_learn_the_address_of_a_node_that_is_down(call
                 await forward(channel.unary_unary("/a.B/C"), b"", caller, 60)
     assert ("127.0.0.1" in caught.value.message) == is_shown
     assert address in str(caught.value), "the log needs the address"
+
+
+def test_members_of_the_quorum_that_do_not_register_have_no_address_on_a_named_listener():
+    quorum = metadata.DescribeQuorumResponse(
+        nodes=[{"node_id": 1, "address": "inside:1"}],
+        learners=[{"node_id": 2, "address": "inside:2"}],
+    )
+    assert "inside" not in str(quorum_for(quorum, EMPTY_IMAGE, "EXTERNAL"))
+    assert str(quorum_for(quorum, EMPTY_IMAGE, "")).count("inside") == 2
 
 
 def test_a_forwarded_call_keeps_the_name_of_its_listener():
