@@ -1,7 +1,9 @@
-"""Runs the manifests as Kubernetes does, with isolated pods, probes, Services and a rollout."""
+"""Runs the Helm chart as Kubernetes does, with isolated pods, probes, Services and an upgrade.
+
+The Kustomize files need no run of their own, because ``make check`` compares them with the chart.
+"""
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -9,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from millstream_server.local_cluster.process import NodeProcess
-from tests.programs import skip_or_fail
+from tests.programs import installed
 
 ISOLATED = ["/usr/bin/env", "unshare", "--net", "--mount", "--propagation", "private"]
-PATIENCE_S = 500
+PATIENCE_S = 900
 
 
 def namespaces_are_allowed() -> bool:
@@ -24,13 +26,12 @@ def namespaces_are_allowed() -> bool:
 
 @pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S + 60)
-@pytest.mark.parametrize("overlay", ["base", "overlays/prod-3-secure"])
+@pytest.mark.parametrize("values", ["single", "combined", "combined-secure", "separate-secure"])
 def test_a_cluster_forms_and_loses_nothing_while_all_its_pods_are_replaced(
-    overlay: str, tmp_path: Path
+    values: str, tmp_path: Path
 ) -> None:
-    if not (shutil.which("kubectl") or shutil.which("kustomize")):
-        skip_or_fail("neither kubectl nor kustomize is installed")
-    command = [sys.executable, "-m", "tests.cluster.kubelet", overlay, str(tmp_path)]
+    installed("helm")
+    command = [sys.executable, "-m", "tests.cluster.kubelet", values, str(tmp_path)]
     command = [*ISOLATED, *command] if namespaces_are_allowed() else [*command, "--loopback"]
     story = NodeProcess(command, tmp_path / "story.log", outlive_parent=False)
     story.start()

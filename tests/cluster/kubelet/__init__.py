@@ -2,6 +2,6 @@
 
 ``manifests`` and ``environment`` say what Kubernetes makes of the objects (pure); ``sandbox`` gives
 each pod an address and its files, ``dns`` and ``cluster_ip`` names and Services; ``pod`` runs one
-pod by its probes, ``kubelet`` all of them. ``python -m tests.cluster.kubelet OVERLAY FOLDER`` plays
-the whole story of a cluster: staggered start, rolling update under load, moved pods.
+pod by its probes, ``kubelet`` all of them. ``python -m tests.cluster.kubelet VALUES FOLDER`` plays
+the whole story of a release of the Helm chart: staggered start, upgrade under load, moved pods.
 """

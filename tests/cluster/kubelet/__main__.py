@@ -1,5 +1,5 @@
-"""Runs the scenario for one overlay: ``python -m tests.cluster.kubelet OVERLAY FOLDER
-[--loopback]``.
+"""Runs the scenario for one of the chart's value sets: ``python -m tests.cluster.kubelet VALUES
+FOLDER [--loopback]``.
 
 Without ``--loopback`` the process needs its own network and mount namespaces (``unshare --net
 --mount``). The last line of stdout is one JSON object.
@@ -7,37 +7,47 @@ Without ``--loopback`` the process needs its own network and mount namespaces (`
 
 import asyncio
 import json
+import os
 import sys
+from dataclasses import replace
 from pathlib import Path
 from secrets import token_hex
 
-from tests.cluster.kubelet.certificates import Certificates, documented_names
+from tests.cluster.kubelet.certificates import (
+    Certificates,
+    documented_certificates,
+    requested_certificates,
+)
 from tests.cluster.kubelet.image import read_image
 from tests.cluster.kubelet.kubelet import Kubelet
-from tests.cluster.kubelet.manifests import read_manifests
+from tests.cluster.kubelet.manifests import Manifests, read_manifests, secret_sources
 from tests.cluster.kubelet.sandbox import Loopback, Namespaces, Network
-from tests.cluster.kubelet.story import TLS_SECRET, Story
+from tests.cluster.kubelet.story import UPGRADED_PARTITIONS, Entrance, Story
 from tests.cluster.kubelet.volumes import Volumes
-from tools.checks.check_manifests import DEPLOY, SECURE_OVERLAY, TLS_OVERLAY, rendered
+from tools.checks.rendering import DEPLOY, KUSTOMIZE, NAMESPACE, render_chart, value_set
 
-NAMESPACE = "logs"
-_SERVERS = f"millstream.{NAMESPACE}.svc:9092"
+_TLS_INSTRUCTIONS = KUSTOMIZE / "overlays" / "prod-3-tls" / "kustomization.yaml"
 
 
-async def play(overlay: str, folder: Path, *, loopback: bool) -> None:
+async def play(values: str, folder: Path, *, loopback: bool) -> None:
     """Print the measurements, or raise the error of the step that failed."""
-    source = DEPLOY / "kubernetes" / overlay
-    documents = rendered(source)
-    assert documents is not None
-    manifests = read_manifests(documents)
+    # The instructions for a given Secret assume the object names of the Kustomize files.
+    release = "millstream" if values.startswith("separate") else "shop-millstream"
+    options = ("--values", value_set(values))
+    objects = render_chart(*options, release=release)
+    change = rf"settings.num\.partitions={UPGRADED_PARTITIONS}"
+    upgraded = read_manifests(render_chart(*options, "--set", change, release=release))
+    manifests = read_manifests(objects)
     pods = [pod for each in manifests.sets for pod in each.pods()]
     image = read_image((DEPLOY / "Dockerfile").read_text(), sys.prefix)
+    # The pods must run the same code as this process.
+    if path := os.environ.get("PYTHONPATH"):
+        image = replace(image, environment={**image.environment, "PYTHONPATH": path})
     for name in ("pods", "volumes"):
         (folder / name).mkdir()
     network: Network
     if loopback:
-        services = [each.name for each in manifests.services if not each.headless]
-        network = Loopback(folder / "pods", NAMESPACE, pods, services)
+        network = Loopback(folder / "pods", NAMESPACE, pods, manifests.services)
     else:
         paths = {
             mount["mountPath"]
@@ -46,23 +56,44 @@ async def play(overlay: str, folder: Path, *, loopback: bool) -> None:
             for mount in container["volumeMounts"]
         }
         network = Namespaces(folder / "pods", NAMESPACE, sorted(paths))
+    mounted = {name for volume in pods[0].volumes.values() for name, _ in secret_sources(volume)}
+    token = token_hex() if "millstream-admin" in mounted else ""
+    secrets = {
+        "millstream-admin": {"token": token.encode()},
+        "millstream-cluster": {"secret": token_hex().encode()},
+    }
+    requests = requested_certificates(objects)
+    if "millstream-tls" in mounted:
+        requests = documented_certificates(_TLS_INSTRUCTIONS.read_text(), NAMESPACE, pods)
     certificates = None
-    secrets = {}
-    if source in (TLS_OVERLAY, SECURE_OVERLAY):
-        documented = documented_names((TLS_OVERLAY / "kustomization.yaml").read_text(), NAMESPACE)
-        more = network.called_by_address
-        certificates = Certificates(folder / "certificates", pods, documented, more)
-        secrets[TLS_SECRET] = certificates.issue_secret()
-        if source == SECURE_OVERLAY:
-            token = token_hex()
-            secrets["millstream-admin"] = {"token": token.encode()}
-            certificates.log_in_with(token)
+    if requests:
+        certificates = Certificates(folder / "certificates", requests, network.called_by_address)
+        secrets |= certificates.issue_secrets()
     volumes = Volumes(folder / "volumes", secrets)
+    entrances = _entrances(manifests, release, network.host_address)
     async with Kubelet(
         manifests, network, image, volumes, namespace=NAMESPACE, always_links=True
     ) as kubelet:
-        figures = await Story(kubelet, volumes, folder, _SERVERS, certificates).play()
-    print(json.dumps({"overlay": overlay, **figures}))
+        story = Story(kubelet, volumes, folder, entrances, certificates, token)
+        figures = await story.play(upgraded)
+    print(json.dumps({"values": values, **figures}))
+
+
+def _entrances(manifests: Manifests, name: str, host_address: str) -> list[Entrance]:
+    """The addresses of the bootstrap Service, and of the external one if there is one."""
+    services = {service.name: service for service in manifests.services}
+
+    def addresses(host: str, ports: list[int]) -> tuple[str, str]:
+        grpc, *kafka = (f"{host}:{port}" for port in ports)
+        return grpc, "".join(kafka)
+
+    ports = [port for _, port, _ in services[name].ports]
+    entrances = [Entrance(*addresses(f"{name}.{NAMESPACE}.svc", ports))]
+    if external := services.get(f"{name}-external"):
+        ports = list(external.node_ports) or [port for _, port, _ in external.ports]
+        host = external.external_name or host_address
+        entrances.append(Entrance(*addresses(host, ports), outside=True))
+    return entrances
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Changes a topic's configuration repeatedly, and exits at the first change that fails.
 
-python -m tests.cluster.kubelet.administrator TOPIC SERVERS [PROPERTIES_FILE]
+python -m tests.cluster.kubelet.administrator TOPIC SERVERS PROPERTIES_FILE PATIENCE_MS
 """
 
 import signal
@@ -11,18 +11,16 @@ from millstream import Admin
 from millstream_server.cli.invocation.properties import read_properties_file
 
 _PAUSE_S = 0.5
-# Longer than an election takes, also on a busy machine.
-_PATIENCE_MS = 20_000
 
 
-def main(topic: str, servers: str, properties: str = "") -> None:
+def main(topic: str, servers: str, properties: str, patience_ms: str) -> None:
     """Run until SIGTERM."""
     stopping = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     config = {
-        **(read_properties_file(properties) if properties else {}),
+        **read_properties_file(properties),
         "bootstrap.servers": servers,
-        "default.api.timeout.ms": _PATIENCE_MS,
+        "default.api.timeout.ms": int(patience_ms),
     }
     changes = 0
     with Admin.from_config(config) as admin:

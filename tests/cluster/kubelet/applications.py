@@ -1,4 +1,5 @@
-"""Pods of the people who use the cluster: clients and commands, in the same namespace."""
+"""Pods of the people who use the cluster: clients and commands, in the same namespace or outside
+Kubernetes."""
 
 import sys
 from collections.abc import Mapping, Sequence
@@ -6,7 +7,9 @@ from collections.abc import Mapping, Sequence
 from tests.cluster.kubelet.manifests import Pod
 
 
-def application(name: str, command: Sequence[str], environment: Mapping[str, str]) -> Pod:
+def application(
+    name: str, command: Sequence[str], environment: Mapping[str, str], *, outside: bool = False
+) -> Pod:
     """A pod with one container that runs a command; it says nothing about links, as most do."""
     container = {
         "name": "application",
@@ -20,6 +23,7 @@ def application(name: str, command: Sequence[str], environment: Mapping[str, str
         grace_s=90,
         volumes={},
         spec={"containers": [container]},
+        outside=outside,
     )
 
 

@@ -1,10 +1,13 @@
-"""Creates the Secret that the TLS overlay needs, following the instructions in the overlay."""
+"""Issues the certificates of the pods, as cert-manager does for Certificate objects, or as an
+operator does who follows the instructions in the TLS overlay."""
 
 import asyncio
 import re
 import ssl
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from tests.cluster.kubelet.manifests import Pod
 from tests.fakes.certificate_authority import Authority
@@ -12,65 +15,79 @@ from tests.fakes.certificate_authority import Authority
 _NAMES = re.compile(r"^# +(\S+-N): (.+)$", re.MULTILINE)
 
 
-def documented_names(text: str, namespace: str) -> dict[str, list[str]]:
-    """The names in the certificate of each workload's pods, with N for the pod's number."""
-    return {
-        pod.removesuffix("-N"): names.replace("NAMESPACE", namespace).split()
-        for pod, names in _NAMES.findall(text)
+@dataclass(frozen=True)
+class Request:
+    """The certificate of one pod. Its Secret holds ``ca.crt``, ``STEM.crt`` and ``STEM.key``."""
+
+    pod: str
+    names: Sequence[str]
+    secret: str
+    stem: str
+
+
+def requested_certificates(objects: Sequence[Mapping[str, Any]]) -> list[Request]:
+    """The Certificate objects other than CAs. Raises ValueError if cert-manager could not issue
+    one, or if a node could not use it in both directions."""
+    issuers = {one["metadata"]["name"]: one["spec"] for one in objects if one["kind"] == "Issuer"}
+    specs = {
+        one["metadata"]["name"]: one["spec"] for one in objects if one["kind"] == "Certificate"
     }
+    authorities = {spec["secretName"] for spec in specs.values() if spec.get("isCA")}
+    requests = []
+    for name, spec in specs.items():
+        # A reference with a kind names an issuer of the user.
+        if "kind" not in spec["issuerRef"]:
+            issuer = issuers.get(spec["issuerRef"]["name"], {})
+            has_ca = issuer.get("ca", {}).get("secretName") in authorities
+            if not ("selfSigned" in issuer if spec.get("isCA") else has_ca):
+                raise ValueError(f"the Certificate {name} has no working Issuer")
+        if not spec.get("isCA"):
+            if not {"server auth", "client auth"} <= set(spec.get("usages", ())):
+                raise ValueError(f"the Certificate {name} must be for servers and clients")
+            requests.append(Request(name, spec["dnsNames"], spec["secretName"], "tls"))
+    return requests
 
 
-def names_of(pod: Pod, documented: dict[str, list[str]]) -> list[str]:
-    """The names in one pod's certificate. Raises KeyError if its workload is not documented."""
-    workload, _, number = pod.name.rpartition("-")
-    return [re.sub(r"(?<=[0-9-])N(?=\.)", number, name) for name in documented[workload]]
+def documented_certificates(text: str, namespace: str, pods: Iterable[Pod]) -> list[Request]:
+    """The certificates that the TLS overlay's comment asks for. Raises KeyError if it does not
+    mention a pod's workload."""
+    documented = dict(_NAMES.findall(text.replace("NAMESPACE", namespace)))
+    requests = []
+    for pod in pods:
+        workload, _, number = pod.name.rpartition("-")
+        names = re.sub(r"(?<=[0-9-])N(?=\.)", number, documented[f"{workload}-N"]).split()
+        requests.append(Request(pod.name, names, "millstream-tls", pod.name))
+    return requests
 
 
 class Certificates:
-    """The certificates of all pods and of a client, issued by one CA."""
+    """The certificates of all pods, issued by one CA."""
 
-    def __init__(
-        self,
-        folder: Path,
-        pods: Sequence[Pod],
-        documented: dict[str, list[str]],
-        more: Iterable[str],
-    ) -> None:
+    def __init__(self, folder: Path, requests: Sequence[Request], more: Iterable[str]) -> None:
         """``more`` has additional names for all certificates."""
         self._authority = Authority(folder)
-        self._names = {pod.name: [*names_of(pod, documented), *more] for pod in pods}
-        client = self._authority.client()
-        self.properties = folder / "client.properties"
-        self._write_properties(client)
-        self._ca_file = client["ssl.ca.location"]
-        self._context = ssl.create_default_context(cafile=client["ssl.ca.location"])
+        self._requests = requests
+        self._more = tuple(more)
+        self._newest: dict[str, str] = {}
+        self.ca_file = self._authority.ca
+        self._context = ssl.create_default_context(cafile=self.ca_file)
         self._context.check_hostname = False
         self._context.set_alpn_protocols(["h2"])
-        self._context.load_cert_chain(
-            client["ssl.certificate.location"], client["ssl.key.location"]
-        )
 
-    def log_in_with(self, token: str) -> None:
-        """Give the clients a token in place of their certificate."""
-        self._write_properties(
-            {"security.protocol": "SSL", "ssl.ca.location": self._ca_file, "token": token}
-        )
+    def issue_secrets(self) -> dict[str, dict[str, bytes]]:
+        """The files of the Secrets, with newly issued certificates."""
+        secrets: dict[str, dict[str, bytes]] = {}
+        for request in self._requests:
+            certificate, key = self._authority.issue(request.pod, *request.names, *self._more)
+            self._newest[request.pod] = certificate.read_text()
+            secret = secrets.setdefault(request.secret, {"ca.crt": self.ca_file.read_bytes()})
+            secret[f"{request.stem}.crt"] = certificate.read_bytes()
+            secret[f"{request.stem}.key"] = key.read_bytes()
+        return secrets
 
-    def _write_properties(self, client: Mapping[str, str]) -> None:
-        self.properties.write_text("".join(f"{key}={text}\n" for key, text in client.items()))
-
-    def issue_secret(self) -> dict[str, bytes]:
-        """The files of the Secret, with newly issued certificates."""
-        secret = {"ca.crt": self._authority.ca.read_bytes()}
-        for pod, names in self._names.items():
-            certificate, key = self._authority.issue(pod, *names)
-            secret[f"{pod}.crt"] = certificate.read_bytes()
-            secret[f"{pod}.key"] = key.read_bytes()
-        return secret
-
-    async def served_at(self, address: str, port: int) -> str:
-        """The certificate that the server presents to a new connection, as PEM."""
+    async def is_newest_served(self, pod: str, address: str, port: int) -> bool:
+        """True if the pod presents its newest certificate to a new connection."""
         _, writer = await asyncio.open_connection(address, port, ssl=self._context)
         shown = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
         writer.transport.abort()
-        return ssl.DER_cert_to_PEM_cert(shown)
+        return ssl.DER_cert_to_PEM_cert(shown) in self._newest[pod]

@@ -66,4 +66,5 @@ def container_environment(
 
 def _field(path: str, fields: Mapping[str, Any]) -> str:
     entry = _LABEL.fullmatch(path)
-    return str(fields[f"metadata.{entry[1]}"][entry[2]] if entry else fields[path])
+    # As in Kubernetes, a label that the pod does not have is empty.
+    return str(fields[f"metadata.{entry[1]}"].get(entry[2], "") if entry else fields[path])

@@ -1,6 +1,7 @@
 """All pods of one namespace: created, named, reached through Services, replaced in their order."""
 
 import asyncio
+import functools
 import time
 from collections.abc import Mapping, Sequence
 
@@ -48,11 +49,14 @@ class Kubelet:
         for service in self.manifests.services:
             if service.headless:
                 continue
-            for _, port, target in service.ports:
-                forwarded = ClusterIp(
-                    lambda service=service, port=target: self._ends(service, port)
-                )
-                await forwarded.listen(self._network.service_address(service.name), port)
+            addresses = [self._network.service_address(service.name)]
+            if service.external_name:
+                addresses.append(self._network.load_balancer_address(service.external_name))
+            ways = [(at, port, target) for at in addresses for _, port, target in service.ports]
+            ways += [(self._network.host_address, *ports) for ports in service.node_ports.items()]
+            for address, port, target in ways:
+                forwarded = ClusterIp(functools.partial(self._ends, service, target))
+                await forwarded.listen(address, port)
                 self._cluster_ips.append(forwarded)
         return self
 
@@ -86,7 +90,16 @@ class Kubelet:
                 raise TimeoutError(f"not ready: {self.report()}")
             await asyncio.sleep(_POLL_S)
 
-    async def roll_out(self, workload: StatefulSet, patience_s: float) -> list[str]:
+    async def upgrade(self, manifests: Manifests, patience_s: float) -> list[str]:
+        """Apply changed ConfigMaps and pod templates, and update all changed workloads at once.
+        Returns the pods that did not end within their grace period."""
+        before = {workload.name: workload.template for workload in self.manifests.sets}
+        self.manifests = manifests
+        changed = [each for each in manifests.sets if each.template != before[each.name]]
+        late = await asyncio.gather(*(self._roll_out(each, patience_s) for each in changed))
+        return [name for names in late for name in names]
+
+    async def _roll_out(self, workload: StatefulSet, patience_s: float) -> list[str]:
         """Replace all pods of a workload: from the highest number on, the next one only when the
         one before is ready again. Returns those that did not end within their grace period."""
         late = []
@@ -125,12 +138,12 @@ class Kubelet:
         return [
             (one.address, port)
             for one in self.pods.values()
-            if one.is_routed and service.selects(one.pod)
+            if (one.is_routed or service.names_unready) and service.selects(one.pod)
         ]
 
     def _containers_of(self, pod: Pod, kind: str, address: str) -> list[Container]:
         links: Mapping[str, str] = {}
-        if pod.takes_links or self._always_links:
+        if (pod.takes_links or self._always_links) and not pod.outside:
             links = service_links(
                 (
                     service.name,
@@ -144,6 +157,7 @@ class Kubelet:
             kind,
             namespace=self._namespace,
             address=address,
+            host_address=self._network.host_address,
             config_maps=self.manifests.config_maps,
             links=links,
         )

@@ -7,6 +7,10 @@ from typing import Any
 from tests.cluster.kubelet.environment import container_environment, expand
 
 _PROBES = ("startupProbe", "readinessProbe", "livenessProbe")
+_EXTERNAL_NAME = "external-dns.alpha.kubernetes.io/hostname"
+
+# The name of a Secret, and the keys that a volume shows, each with its path. No keys: all keys.
+SecretSource = tuple[str, Sequence[Mapping[str, str]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +62,8 @@ class Pod:
     grace_s: float
     volumes: Mapping[str, Mapping[str, Any]]
     spec: Mapping[str, Any]
+    # True for a program outside Kubernetes, which can reach only the external Services.
+    outside: bool = False
 
     def containers(
         self,
@@ -65,6 +71,7 @@ class Pod:
         *,
         namespace: str,
         address: str,
+        host_address: str,
         config_maps: Mapping[str, Mapping[str, str]],
         links: Mapping[str, str],
     ) -> list[Container]:
@@ -74,6 +81,7 @@ class Pod:
             "metadata.namespace": namespace,
             "metadata.labels": self.labels,
             "status.podIP": address,
+            "status.hostIP": host_address,
         }
         return [
             _container(
@@ -134,6 +142,10 @@ class Service:
     # (name, port, port of the pod)
     ports: tuple[tuple[str, int, int], ...]
     names_unready: bool = False
+    # The DNS name of its load balancer, if it has one.
+    external_name: str = ""
+    # The port of the pod for each port that the Service opens on the Kubernetes nodes.
+    node_ports: Mapping[int, int] = field(default_factory=dict)
 
     def selects(self, pod: Pod) -> bool:
         """True if the pod is behind this Service."""
@@ -167,15 +179,26 @@ def read_manifests(documents: Iterable[Mapping[str, Any]]) -> Manifests:
                 )
             )
         elif item["kind"] == "Service":
-            found.services.append(_service(name, spec))
+            found.services.append(_service(item))
         elif item["kind"] == "ConfigMap":
             found.config_maps[name] = dict(item["data"])
     return found
 
 
-def _service(name: str, spec: Mapping[str, Any]) -> Service:
+def secret_sources(volume: Mapping[str, Any]) -> list[SecretSource]:
+    """The Secrets whose files are in a volume."""
+    if "secret" in volume:
+        return [(volume["secret"]["secretName"], volume["secret"].get("items", ()))]
+    return [
+        (source["secret"]["name"], source["secret"].get("items", ()))
+        for source in volume.get("projected", {}).get("sources", ())
+    ]
+
+
+def _service(item: Mapping[str, Any]) -> Service:
+    spec, annotations = item["spec"], item["metadata"].get("annotations", {})
     return Service(
-        name=name,
+        name=item["metadata"]["name"],
         headless=spec.get("clusterIP") == "None",
         selector=spec["selector"],
         ports=tuple(
@@ -183,6 +206,10 @@ def _service(name: str, spec: Mapping[str, Any]) -> Service:
             for port in spec["ports"]
         ),
         names_unready=spec.get("publishNotReadyAddresses", False),
+        external_name=annotations.get(_EXTERNAL_NAME, ""),
+        node_ports={
+            port["nodePort"]: port["targetPort"] for port in spec["ports"] if "nodePort" in port
+        },
     )
 
 

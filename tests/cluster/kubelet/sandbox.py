@@ -17,10 +17,12 @@ from typing import Protocol
 
 from millstream_server.local_cluster.process import NodeProcess
 from tests.cluster.kubelet.dns import DOMAIN, resolver_file
-from tests.cluster.kubelet.manifests import Container, Pod
+from tests.cluster.kubelet.manifests import Container, Pod, Service
 
 _PATIENCE_S = 30.0
 _BRIDGE = "pods"
+# The network of load balancers, and of programs outside Kubernetes.
+_OUTSIDE = "192.0.2"
 
 
 @dataclass
@@ -44,10 +46,14 @@ class Network(Protocol):
 
     # Where the name server and the kubelet are; empty: there is no name server.
     node_address: str
+    # The address at which programs outside Kubernetes reach the node ports.
+    host_address: str
     # What clients connect to in the place of names.
     called_by_address: Sequence[str]
 
     def service_address(self, name: str) -> str: ...
+
+    def load_balancer_address(self, dns_name: str) -> str: ...
 
     def open(self, pod: Pod) -> Sandbox: ...
 
@@ -64,6 +70,7 @@ class Namespaces:
     """For a process that has a network and a mount namespace to itself (``unshare``)."""
 
     node_address = "10.244.0.1"
+    host_address = f"{_OUTSIDE}.1"
     called_by_address = ()
 
     def __init__(self, folder: Path, namespace: str, mount_paths: Sequence[str]) -> None:
@@ -71,9 +78,11 @@ class Namespaces:
         self._namespace = namespace
         self._pods = 1
         self._services: dict[str, str] = {}
+        self._load_balancers: dict[str, str] = {}
         _run("ip", "link", "set", "lo", "up")
         _run("ip", "link", "add", _BRIDGE, "type", "bridge")
         _run("ip", "address", "add", f"{self.node_address}/16", "dev", _BRIDGE)
+        _run("ip", "address", "add", f"{self.host_address}/24", "dev", _BRIDGE)
         _run("ip", "link", "set", _BRIDGE, "up")
         self._make_system_files(mount_paths)
 
@@ -85,14 +94,27 @@ class Namespaces:
             self._services[name] = address
         return self._services[name]
 
+    def load_balancer_address(self, dns_name: str) -> str:
+        """Create a load balancer, whose name only programs outside Kubernetes can resolve."""
+        address = self._load_balancers[dns_name] = f"{_OUTSIDE}.{len(self._load_balancers) + 10}"
+        _run("ip", "address", "add", f"{address}/32", "dev", _BRIDGE)
+        return address
+
     def open(self, pod: Pod) -> Sandbox:
-        """A pod gets a new address each time, as in a cluster."""
+        """A pod gets a new address each time, as in a cluster. A program outside Kubernetes has no
+        route to pods, to cluster addresses or to the name server."""
         self._pods += 1
-        address = f"10.244.{self._pods // 250}.{self._pods % 250 + 1}"
+        if pod.outside:
+            address, prefix, hosts = f"{_OUTSIDE}.{self._pods + 100}", 24, self._load_balancers
+        else:
+            address, prefix = f"10.244.{self._pods // 250}.{self._pods % 250 + 1}", 16
+            hosts = {
+                f"{pod.name}.{pod.subdomain}.{self._namespace}.svc.{DOMAIN} {pod.name}": address
+            }
         folder = self._folder / f"{pod.name}-{self._pods}"
         folder.mkdir()
-        own_name = f"{pod.name}.{pod.subdomain}.{self._namespace}.svc.{DOMAIN}"
-        (folder / "hosts").write_text(f"127.0.0.1 localhost\n{address} {own_name} {pod.name}\n")
+        lines = [f"{at} {names}\n" for names, at in {"localhost": "127.0.0.1", **hosts}.items()]
+        (folder / "hosts").write_text("".join(lines))
         pause = NodeProcess(
             ["/usr/bin/env", "unshare", "--net", "sleep", "infinity"],
             folder / "pause.log",
@@ -106,9 +128,10 @@ class Namespaces:
         _run("ip", "link", "set", link, "master", _BRIDGE, "up")
         within = ("nsenter", "--target", process, "--net", "ip")
         _run(*within, "link", "set", "lo", "up")
-        _run(*within, "address", "add", f"{address}/16", "dev", "eth0")
+        _run(*within, "address", "add", f"{address}/{prefix}", "dev", "eth0")
         _run(*within, "link", "set", "eth0", "up")
-        _run(*within, "route", "add", "default", "via", self.node_address)
+        if not pod.outside:
+            _run(*within, "route", "add", "default", "via", self.node_address)
         return Sandbox(pod, address, folder, pause)
 
     def start(
@@ -173,9 +196,10 @@ class Loopback:
     """Pods are told apart by their addresses alone, so each keeps its own."""
 
     node_address = ""
+    host_address = "127.77.2.1"
 
     def __init__(
-        self, folder: Path, namespace: str, pods: Sequence[Pod], services: Sequence[str]
+        self, folder: Path, namespace: str, pods: Sequence[Pod], services: Sequence[Service]
     ) -> None:
         self._folder = folder
         self._opened = 0
@@ -185,15 +209,22 @@ class Loopback:
             for pod in pods
             for suffix in (f".{namespace}.svc", "")
         }
-        self._services = {name: f"127.77.0.{at}" for at, name in enumerate(services, 1)}
+        routed = [service for service in services if not service.headless]
+        self._services = {one.name: f"127.77.0.{at}" for at, one in enumerate(routed, 1)}
         self._names |= {
             f"{name}.{namespace}.svc": address for name, address in self._services.items()
         }
+        external = [service.external_name for service in services if service.external_name]
+        self._names |= {name: f"127.77.3.{at}" for at, name in enumerate(external, 1)}
         self.called_by_address = sorted(set(self._names.values()))
 
     def service_address(self, name: str) -> str:
         """One of its own."""
         return self._services[name]
+
+    def load_balancer_address(self, dns_name: str) -> str:
+        """The address that replaces the name."""
+        return self._names[dns_name]
 
     def open(self, pod: Pod) -> Sandbox:
         """The pod's folder."""

@@ -1,10 +1,10 @@
 """The lifecycle of a cluster in Kubernetes, from its first start to rescheduled pods."""
 
 import asyncio
-import dataclasses
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -14,15 +14,27 @@ from tests.checker.judge import judge
 from tests.cluster.kubelet.applications import application, python
 from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
-from tests.cluster.kubelet.manifests import Pod, StatefulSet
+from tests.cluster.kubelet.manifests import Manifests, Pod, StatefulSet
 from tests.cluster.kubelet.volumes import Volumes
 from tools.campaigns.faults.notes import read_notes
 
 TOPIC, PARTITIONS = "orders", 6
-TLS_SECRET = "millstream-tls"
+# The value of num.partitions after the upgrade.
+UPGRADED_PARTITIONS = 2
+_KAFKA_TOPIC = "payments"
 _PORT = 9092
 _PATIENCE_S = 120.0
-_WRITES = {"acks": "all", "rate": "200", "patience": "20000"}
+# How long a client waits for a failover, and for the only node to restart.
+_FAILOVER_MS, _RESTART_MS = 20_000, 180_000
+
+
+@dataclass(frozen=True)
+class Entrance:
+    """The bootstrap addresses of one listener. ``kafka`` is empty if there is no Kafka port."""
+
+    grpc: str
+    kafka: str
+    outside: bool = False
 
 
 class StoryError(Exception):
@@ -37,33 +49,46 @@ class Story:
         kubelet: Kubelet,
         volumes: Volumes,
         folder: Path,
-        servers: str,
+        entrances: Sequence[Entrance],
         certificates: Certificates | None,
+        token: str,
     ) -> None:
-        """``certificates`` is None for a plaintext cluster."""
+        """The first of the ``entrances`` is inside Kubernetes. ``certificates`` is None for a
+        plaintext cluster, and ``token`` is empty for a cluster without authentication."""
         self._kubelet = kubelet
         self._volumes = volumes
         self._certificates = certificates
         self._notes = folder / "notes"
         self._notes.mkdir()
-        self._servers = servers
-        # A properties file with the clients' settings other than the address. Empty if there are
-        # none.
-        self._properties = str(certificates.properties) if certificates else ""
+        self._entrances = entrances
+        self._token = token
+        # A properties file with the clients' settings other than the address.
+        self._properties = folder / "client.properties"
+        self._anonymous = folder / "anonymous.properties"
+        tls = (
+            f"security.protocol=SSL\nssl.ca.location={certificates.ca_file}\n"
+            if certificates
+            else ""
+        )
+        self._anonymous.write_text(tls)
+        self._properties.write_text(tls + (f"token={token}\n" if token else ""))
         self._sets = kubelet.manifests.sets
+        is_alone = sum(each.replicas for each in self._sets) == 1
+        self._patience_ms = str(_RESTART_MS if is_alone else _FAILOVER_MS)
         self._jobs = 0
         self._begun_s = time.monotonic()
 
-    async def play(self) -> Mapping[str, Any]:
+    async def play(self, upgraded: Manifests) -> Mapping[str, Any]:
         """Run all steps, and return the measurements of the load."""
         await self.start_one_after_another()
         await self.run_job("topic", "create", TOPIC, "-p", str(PARTITIONS))
         self.start_clients()
         await self.wait_for_acknowledgements(200)
-        await self.roll_out()
+        await self.upgrade(upgraded)
         await self.move_a_broker()
         if self._certificates is not None:
             await self.renew_certificates(self._certificates)
+        await self.use_each_listener()
         await self.wait_for_acknowledgements(1000)
         return await self.judge_clients()
 
@@ -87,26 +112,25 @@ class Story:
                 await self._kubelet.wait_ready([pod.name], _PATIENCE_S)
         await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
 
-    async def run_job(self, *words: str) -> None:
-        """Run a ``millstream`` command in the same namespace."""
-        self._jobs += 1
-        environment = {"MILLSTREAM_BOOTSTRAP_SERVERS": self._servers}
-        if self._properties:
-            environment["MILLSTREAM_CONFIG"] = self._properties
-        pod = application(
-            f"job-{self._jobs}", ["millstream", *words, "--timeout", "60s"], environment
+    async def run_job(self, *words: str) -> str:
+        """Run a ``millstream`` command in the same namespace, and return its output."""
+        code, output = await self._run(
+            ["millstream", *words, "--timeout", "60s"], self._entrances[0], self._properties
         )
-        job = self._kubelet.create(pod, restarts=False)
-        if await job.completed():
-            raise StoryError(f"millstream {' '.join(words)}: {job.log('application')}")
+        if code:
+            raise StoryError(f"millstream {' '.join(words)}: {output}")
         self._say(f"millstream {' '.join(words)}")
+        return output
 
     def start_clients(self) -> None:
-        """Start a writer, two members of a group, and a client that changes the metadata."""
-        self._start_client("writer", "writer", **_WRITES)
-        for name in ("member-1", "member-2"):
-            self._start_client(name, "member", group="readers")
-        words = [TOPIC, self._servers, *filter(None, [self._properties])]
+        """Start a writer, two members of a group, and a client that changes the metadata. If there
+        is an external listener, the writer and one member run outside Kubernetes."""
+        inside, farthest = self._entrances[0], self._entrances[-1]
+        writes = {"acks": "all", "rate": "200", "patience": self._patience_ms}
+        self._start_client("writer", "writer", farthest, **writes)
+        self._start_client("member-1", "member", inside, group="readers")
+        self._start_client("member-2", "member", farthest, group="readers")
+        words = [TOPIC, inside.grpc, str(self._properties), self._patience_ms]
         command = python("tests.cluster.kubelet.administrator", *words)
         self._kubelet.create(application("administrator", command, {}), restarts=False)
 
@@ -119,19 +143,22 @@ class Story:
                 raise StoryError(f"writes are not acknowledged: {self._kubelet.report()}")
             await asyncio.sleep(0.5)
 
-    async def roll_out(self) -> None:
-        """Roll out a changed template to all workloads at once, as ``kubectl apply`` does."""
-        late = await asyncio.gather(
-            *(self._kubelet.roll_out(_changed(each), _PATIENCE_S) for each in self._sets)
-        )
-        self._say("all pods are replaced")
-        if any(late):
+    async def upgrade(self, upgraded: Manifests) -> None:
+        """Apply a release that differs only in num.partitions, which must replace all pods."""
+        before = {pod.name: self._kubelet.pods[pod.name] for pod in self._pods()}
+        if late := await self._kubelet.upgrade(upgraded, _PATIENCE_S):
             raise StoryError(f"killed after their grace period: {late}")
+        if kept := [name for name, pod in before.items() if self._kubelet.pods[name] is pod]:
+            raise StoryError(f"the changed setting did not replace {kept}")
+        self._say("all pods are replaced")
+        created = await self.run_job("topic", "create", _KAFKA_TOPIC)
+        if f"{UPGRADED_PARTITIONS} partitions" not in created:
+            raise StoryError(f"the changed setting has no effect: {created}")
 
     async def move_a_broker(self) -> None:
         """Simulate the loss of a pod's machine. The pod returns with another address, and leads
         again."""
-        [workload] = [each for each in self._sets if each.name.endswith("-broker")]
+        [workload] = [each for each in self._sets if each.name.endswith(("-broker", "-node"))]
         broker = workload.pod(0)
         self._kubelet.pods[broker.name].kill()
         self._kubelet.create(broker)
@@ -140,18 +167,38 @@ class Story:
         await self.run_job("partition", "elect", "--all")
 
     async def renew_certificates(self, certificates: Certificates) -> None:
-        """Change the Secret without restarting the pods. Each pod must present its new
+        """Change the Secrets without restarting the pods. Each pod must present its new
         certificate."""
-        secret = certificates.issue_secret()
-        self._volumes.renew(TLS_SECRET, secret)
+        self._volumes.renew(certificates.issue_secrets())
         deadline_s = time.monotonic() + _PATIENCE_S
-        for pod in (pod for each in self._sets for pod in each.pods()):
-            address, renewed = self._kubelet.pods[pod.name].address, secret[f"{pod.name}.crt"]
-            while (await certificates.served_at(address, _PORT)).encode() not in renewed:
+        for pod in self._pods():
+            address = self._kubelet.pods[pod.name].address
+            while not await certificates.is_newest_served(pod.name, address, _PORT):
                 if time.monotonic() > deadline_s:
                     raise StoryError(f"{pod.name} still shows its former certificate")
                 await asyncio.sleep(0.5)
         self._say("all certificates are renewed")
+
+    async def use_each_listener(self) -> None:
+        """On each listener, a Kafka client must be able to write and read, and a client without
+        credentials must be rejected if the cluster has authentication."""
+        for entrance in self._entrances:
+            if entrance.kafka:
+                command = python(
+                    "tests.cluster.kubelet.kafka_client",
+                    _KAFKA_TOPIC,
+                    entrance.kafka,
+                    str(self._properties),
+                )
+                code, output = await self._run(command, entrance, self._properties)
+                if code:
+                    raise StoryError(f"the Kafka client at {entrance.kafka} failed: {output}")
+                self._say(f"a Kafka client wrote and read at {entrance.kafka}")
+            if self._token:
+                command = ["millstream", "topic", "list", "--timeout", "60s"]
+                code, output = await self._run(command, entrance, self._anonymous)
+                if not code or "credentials" not in output:
+                    raise StoryError(f"{entrance.grpc} did not ask for credentials: {output}")
 
     async def judge_clients(self) -> Mapping[str, Any]:
         """Stop the clients, read all records again, and compare them with the written records."""
@@ -159,7 +206,7 @@ class Story:
             client = self._kubelet.pods[name]
             if not await client.delete() or client.exit_code:
                 raise StoryError(f"{name} did not end well: {client.log('application')}")
-        self._start_client("final", "final")
+        self._start_client("final", "final", self._entrances[-1])
         final = self._kubelet.pods["final"]
         if await final.completed():
             raise StoryError(f"not everything could be read: {final.log('application')}")
@@ -181,14 +228,30 @@ class Story:
             "seconds": round(time.monotonic() - self._begun_s, 1),
         }
 
-    def _start_client(self, name: str, role: str, **options: str) -> None:
-        options["topics"] = f"{TOPIC}/{PARTITIONS}"
-        if self._properties:
-            options["properties"] = self._properties
-        words = [str(self._notes), name, self._servers]
+    def _pods(self) -> list[Pod]:
+        return [pod for each in self._sets for pod in each.pods()]
+
+    async def _run(
+        self, command: Sequence[str], entrance: Entrance, properties: Path
+    ) -> tuple[int | None, str]:
+        """Run a program to its end, and return its exit code and its output."""
+        self._jobs += 1
+        environment = {
+            "MILLSTREAM_BOOTSTRAP_SERVERS": entrance.grpc,
+            "MILLSTREAM_CONFIG": str(properties),
+        }
+        pod = application(f"job-{self._jobs}", command, environment, outside=entrance.outside)
+        job = self._kubelet.create(pod, restarts=False)
+        return await job.completed(), job.log("application")
+
+    def _start_client(self, name: str, role: str, entrance: Entrance, **options: str) -> None:
+        options |= {"topics": f"{TOPIC}/{PARTITIONS}", "properties": str(self._properties)}
+        words = [str(self._notes), name, entrance.grpc]
         words += [f"{key}={value}" for key, value in options.items()]
         command = python("tools.campaigns.faults.client", role, *words)
-        self._kubelet.create(application(name, command, {}), restarts=False)
+        self._kubelet.create(
+            application(name, command, {}, outside=entrance.outside), restarts=False
+        )
 
     def _acknowledged(self) -> int:
         return sum(
@@ -199,13 +262,6 @@ class Story:
 
     def _say(self, text: str) -> None:
         print(f"{time.monotonic() - self._begun_s:6.1f} s  {text}", flush=True)
-
-
-def _changed(workload: StatefulSet) -> StatefulSet:
-    """Return the workload with a template of another revision."""
-    metadata = workload.template["metadata"]
-    changed = {**metadata, "annotations": {**metadata.get("annotations", {}), "revision": "2"}}
-    return dataclasses.replace(workload, template={**workload.template, "metadata": changed})
 
 
 def _longest_gap(times: list[float]) -> float:

@@ -6,25 +6,30 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from tests.cluster.kubelet.manifests import SecretSource, secret_sources
+
 _CURRENT = "..data"
+
+# The files of each Secret, by its name.
+Secrets = Mapping[str, Mapping[str, bytes]]
 
 
 class SecretVolume:
-    """A folder with the files of a Secret. All change at once, as the kubelet changes them: the
+    """A folder with the files of Secrets. All change at once, as the kubelet changes them: the
     files are links into a folder that is replaced by renaming a link."""
 
-    def __init__(self, folder: Path, items: Sequence[Mapping[str, str]]) -> None:
-        """``items``: the keys that the volume names, each with its path; none: all keys."""
+    def __init__(self, folder: Path, sources: Sequence[SecretSource]) -> None:
         self._folder = folder
-        self._items = items
+        self._sources = sources
         self._version = 0
         folder.mkdir(parents=True)
 
-    def write(self, secret: Mapping[str, bytes]) -> None:
-        """Show the content of the Secret. Raises KeyError if the volume names a key without it."""
-        files = dict(secret)
-        if self._items:
-            files = {item["path"]: secret[item["key"]] for item in self._items}
+    def write(self, secrets: Secrets) -> None:
+        """Show the content of the Secrets. Raises KeyError if a Secret or a key is missing."""
+        files: dict[str, bytes] = {}
+        for name, items in self._sources:
+            secret = secrets[name]
+            files |= {item["path"]: secret[item["key"]] for item in items} if items else secret
         former, self._version = self._version, self._version + 1
         version = self._folder / f"..{self._version}"
         version.mkdir()
@@ -42,10 +47,10 @@ class SecretVolume:
 class Volumes:
     """The volumes of all pods."""
 
-    def __init__(self, folder: Path, secrets: Mapping[str, Mapping[str, bytes]]) -> None:
+    def __init__(self, folder: Path, secrets: Secrets) -> None:
         self._folder = folder
         self._secrets = dict(secrets)
-        self._mounted: dict[str, list[SecretVolume]] = {}
+        self._mounted: list[SecretVolume] = []
         self._made = 0
 
     def folder_of(self, pod: str, name: str, source: Mapping[str, Any]) -> Path:
@@ -56,19 +61,18 @@ class Volumes:
             return claim
         self._made += 1
         folder = self._folder / f"{name}-{pod}-{self._made}"
-        if "secret" in source:
-            secret = source["secret"]["secretName"]
-            volume = SecretVolume(folder, source["secret"].get("items", ()))
-            volume.write(self._secrets[secret])
-            self._mounted.setdefault(secret, []).append(volume)
+        if sources := secret_sources(source):
+            volume = SecretVolume(folder, sources)
+            volume.write(self._secrets)
+            self._mounted.append(volume)
         elif "emptyDir" in source:
             folder.mkdir(parents=True)
         else:
             raise ValueError(f"volume {name} of {pod} is of a kind that is not played: {source}")
         return folder
 
-    def renew(self, secret: str, content: Mapping[str, bytes]) -> None:
-        """Change a Secret; all pods that mount it see that."""
-        self._secrets[secret] = content
-        for volume in self._mounted.get(secret, ()):
-            volume.write(content)
+    def renew(self, secrets: Secrets) -> None:
+        """Change Secrets, which all pods that mount them see."""
+        self._secrets |= secrets
+        for volume in self._mounted:
+            volume.write(self._secrets)

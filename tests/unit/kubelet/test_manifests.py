@@ -68,7 +68,12 @@ SERVICES = [
 def containers(document):
     [pod] = read_manifests([document]).sets[0].pods()[1:]
     return pod.containers(
-        "containers", namespace="logs", address="10.0.0.1", config_maps={}, links={}
+        "containers",
+        namespace="logs",
+        address="10.0.0.1",
+        host_address="192.0.2.1",
+        config_maps={},
+        links={},
     )
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.kubelet.certificates import documented_names, names_of
+from tests.cluster.kubelet.certificates import documented_certificates
 from tests.cluster.kubelet.dns import answer
 from tests.cluster.kubelet.image import read_image
 from tests.cluster.kubelet.manifests import Pod, Probe
@@ -66,9 +66,9 @@ def test_names_are_answered_with_addresses_or_denied():
 
 def test_certificates_have_the_names_that_the_overlay_documents():
     text = "# Names:\n#   db-N: node-10N.c.internal db-N.dbs.NAMESPACE.svc db\n# and so on: N.\n"
-    documented = documented_names(text, "logs")
     pod = Pod("db-2", {}, "dbs", 30, {}, {})
-    assert names_of(pod, documented) == ["node-102.c.internal", "db-2.dbs.logs.svc", "db"]
+    [request] = documented_certificates(text, "logs", [pod])
+    assert request.names == ["node-102.c.internal", "db-2.dbs.logs.svc", "db"]
 
 
 def test_a_renewed_secret_reaches_the_folder_that_is_mounted(tmp_path: Path):
@@ -76,7 +76,7 @@ def test_a_renewed_secret_reaches_the_folder_that_is_mounted(tmp_path: Path):
     source = {"secret": {"secretName": "keys", "items": [{"key": "a", "path": "a.pem"}]}}
     folder = volumes.folder_of("pod", "tls", source)
     opened = (folder / "a.pem").open("rb")
-    volumes.renew("keys", {"a": b"2", "b": b"2"})
+    volumes.renew({"keys": {"a": b"2", "b": b"2"}})
     assert (folder / "a.pem").read_bytes() == b"2"
     assert opened.read() == b"1"
     assert [path.name for path in folder.iterdir() if not path.name.startswith("..")] == ["a.pem"]

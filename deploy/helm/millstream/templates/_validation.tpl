@@ -140,6 +140,13 @@ The external listener must use TLS, and require credentials or client certificat
 {{- end }}
 {{- end -}}
 
+{{/* A storage size in bytes. Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}
+{{- define "millstream.bytes" -}}
+{{- $unit := regexFind "[A-Za-z]*$" . -}}
+{{- $factors := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- mul (trimSuffix $unit .) (get $factors $unit) -}}
+{{- end -}}
+
 {{/* The changes that would harm the installed cluster, one line for each. `helm template` finds no objects, and so no problems. */}}
 {{- define "millstream.upgradeProblems" -}}
 {{- $name := printf "%s-identity" (include "millstream.fullname" .) -}}
@@ -172,6 +179,9 @@ A rolling update cannot change tls.enabled, because nodes with and without TLS c
     {{- range .volumeClaimTemplates }}
       {{- if ne (.spec.storageClassName | default "") ($workload.storage.className | default "") }}
 {{ $workload.component }}.storage.className cannot be changed, because existing volumes keep their class.
+      {{- end }}
+      {{- if ne (include "millstream.bytes" .spec.resources.requests.storage) (include "millstream.bytes" $workload.storage.size) }}
+Kubernetes cannot change {{ $workload.component }}.storage.size in a StatefulSet. Expand each volume claim, run `kubectl delete statefulset --namespace {{ $.Release.Namespace }} {{ $workload.name }} --cascade=orphan`, which keeps the pods running, and upgrade again.
       {{- end }}
     {{- end }}
   {{- end }}

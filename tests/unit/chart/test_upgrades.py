@@ -1,0 +1,124 @@
+"""The chart looks up the installed release, and rejects changes that would harm its data."""
+
+import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from tools.checks.rendering import NAMESPACE, CheckError, render_chart
+
+# The resources of the default values, by the path of their API group.
+RESOURCES = {
+    "/api/v1": {
+        "configmaps": "ConfigMap",
+        "services": "Service",
+        "serviceaccounts": "ServiceAccount",
+    },
+    "/apis/apps/v1": {"statefulsets": "StatefulSet"},
+    "/apis/policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
+    "/apis/networking.k8s.io/v1": {"networkpolicies": "NetworkPolicy"},
+}
+
+
+def responses(objects):
+    """The response of an API server with these objects to each path."""
+    groups = [path.split("/")[2] for path in RESOURCES if path.startswith("/apis/")]
+    found = {
+        "/version": {"major": "1", "minor": "35", "gitVersion": "v1.35.0"},
+        "/api": {"versions": ["v1"]},
+        "/apis": {
+            "groups": [
+                {"name": name, "versions": [{"groupVersion": f"{name}/v1", "version": "v1"}]}
+                for name in groups
+            ]
+        },
+    }
+    for path, kinds in RESOURCES.items():
+        found[path] = {
+            "groupVersion": path.split("/", 2)[2],
+            "resources": [
+                {"name": name, "kind": kind, "namespaced": True} for name, kind in kinds.items()
+            ],
+        }
+        for name, kind in kinds.items():
+            items = [item for item in objects if item["kind"] == kind]
+            listing = f"{path}/namespaces/{NAMESPACE}/{name}"
+            found[listing] = {"apiVersion": "v1", "kind": f"{kind}List", "items": items}
+            found |= {f"{listing}/{item['metadata']['name']}": item for item in items}
+    return found
+
+
+@pytest.fixture
+def upgrade(tmp_path, monkeypatch):
+    """Renders the chart with new values, against an API server with a release of the old ones."""
+    served = {}
+    monkeypatch.setenv("KUBECACHEDIR", str(tmp_path / "cache"))
+
+    class Api(BaseHTTPRequestHandler):
+        def do_GET(self):
+            response = served.get(self.path.partition("?")[0])
+            self.send_response(200 if response else 404)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(response).encode())
+
+    def render(before, after, *, release="millstream"):
+        served.update(responses(render_chart("--set", before)))
+        options = (
+            "--is-upgrade",
+            "--dry-run=server",
+            "--disable-openapi-validation",
+            "--kubeconfig",
+            tmp_path / "kubeconfig",
+        )
+        return render_chart("--set", after, *options, release=release)
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
+        kubeconfig = {
+            "current-context": "fake",
+            "contexts": [{"name": "fake", "context": {"cluster": "fake"}}],
+            "clusters": [
+                {"name": "fake", "cluster": {"server": f"http://127.0.0.1:{server.server_port}"}}
+            ],
+        }
+        (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        yield render
+        server.shutdown()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "message"),
+    [
+        ("shape=single", "shape=combined", "belong to the voters 100@millstream-node-0"),
+        ("shape=combined", "shape=separate", "shape and the number of metadata nodes"),
+        ("shape=separate", "shape=separate,metadata.replicas=5", "number of metadata nodes"),
+        ("clusterId=old", "clusterId=new", "belong to the cluster old"),
+        ("shape=single", "shape=single,fullnameOverride=new", "would start with empty volumes"),
+        ("node.replicas=4", "node.replicas=3", "broker decommission"),
+        ("tls.enabled=false", "tls.enabled=true,tls.existingSecret=keys", "Stop the cluster"),
+        ("shape=combined", "node.storage.className=fast", "existing volumes keep their class"),
+        ("shape=combined", "node.storage.size=1Ti", "--cascade=orphan"),
+    ],
+)
+def test_a_change_that_would_harm_the_cluster_is_rejected(upgrade, before, after, message):
+    with pytest.raises(CheckError, match=message):
+        upgrade(before, after)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ("node.replicas=3", "node.replicas=4,kafka.enabled=true,image.tag=newer"),
+        ("node.replicas=4", "node.replicas=3,maintenance.allowScaleDown=true"),
+        ("node.storage.size=1Ti", "node.storage.size=1024Gi"),
+        ("shape=separate", "shape=separate,coordinator.replicas=1"),
+    ],
+)
+def test_a_safe_change_is_accepted(upgrade, before, after):
+    assert upgrade(before, after)
+
+
+def test_another_release_in_the_namespace_may_have_another_shape(upgrade):
+    assert upgrade("shape=single", "shape=separate", release="other")

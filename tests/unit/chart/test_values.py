@@ -1,0 +1,184 @@
+"""What the chart's values do, and the errors for values that cannot work."""
+
+import json
+import re
+import shlex
+
+import pytest
+import yaml
+
+from tests.cluster.kubelet.certificates import requested_certificates
+from tests.cluster.kubelet.manifests import read_manifests
+from tools.checks.pod_rules import check_pods, containers_of, started
+from tools.checks.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render_chart, value_set
+
+AUTH = "auth.enabled=true,auth.adminTokenSecret=admin"
+BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
+NODE_PORT = "external.enabled=true,external.type=NodePort"
+
+
+def of_kind(objects, kind):
+    return {item["metadata"]["name"]: item for item in objects if item["kind"] == kind}
+
+
+def templates(values):
+    workloads = of_kind(render_chart("--set", values), "StatefulSet")
+    return {name: item["spec"]["template"] for name, item in workloads.items()}
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ("replicaCount=3", "replicaCount"),
+        ("tls.enable=true", "enable"),
+        ("shape=separate,coordinator.storage.size=1Gi", "storage"),
+        ("shape=separate,metadata.replicas=2", "replicas"),
+        ("settings.log.retention.ms=1", "settings"),
+        ("clusterId=Upper_Case", "clusterId"),
+        ("broker.replicas=5", "values under broker have no effect in the shape combined"),
+        ("shape=single,node.replicas=3", "single has one pod"),
+        ("node.replicas=2", "at least three pods"),
+        (r"node.settings.node\.id=7", "derives the setting node.id"),
+        (r"settings.shutdown\.timeout\.ms=200000", "GracePeriodSeconds must be at least 215"),
+        (r"shape=single,settings.default\.replication\.factor=3", "number of brokers"),
+        ("tls.existingSecret=keys", "without tls.enabled"),
+        ("tls.enabled=true,tls.existingSecret=a,tls.certManager.issuerRef.name=b", "either"),
+        ("tls.enabled=true,tls.certManager.duration=24h", "renewBefore must be shorter"),
+        ("auth.adminTokenSecret=admin", "without auth.enabled"),
+        ("tls.enabled=true,auth.enabled=true", "needs an administrator"),
+        (f"{AUTH},auth.allowPlaintextCredentials=true", "nodes must identify each other"),
+        (f"{AUTH},auth.clusterSecret=cluster", "inside Kubernetes cannot log in"),
+        ("tls.enabled=true,external.enabled=true", "Set external.loadBalancer.domain"),
+        (f"tls.enabled=true,{NODE_PORT}", "Set external.nodePort.host"),
+        (BALANCED, "needs a certificate"),
+        (f"{BALANCED},external.tls.enabled=false", "external.allowInsecure"),
+        (f"tls.enabled=true,{BALANCED},external.tls.clientAuth=optional", "external.allowInsecure"),
+        (f"tls.enabled=true,{BALANCED},external.authentication=required", "needs auth.enabled"),
+        (f"tls.enabled=true,{AUTH},{BALANCED},external.authentication=off", "ACLs apply"),
+        ("maintenance.replaceLostDisk=millstream-node-3", "one of several metadata nodes"),
+    ],
+)
+def test_values_that_cannot_work_are_rejected_with_the_reason(values, message):
+    with pytest.raises(CheckError) as raised:
+        render_chart("--set", values)
+    assert message in str(raised.value).partition("\n")[2]
+
+
+def test_zones_as_racks_need_a_kubernetes_that_labels_pods_with_their_zone():
+    with pytest.raises(CheckError, match=r"needs Kubernetes 1\.35"):
+        helm("template", CHART, "--kube-version", "1.34.0", "--set", "spread.zoneAsRack=true")
+
+
+@pytest.mark.parametrize("release", ["7", "true", "logs.eu", "a" * 53])
+def test_any_release_name_gives_valid_object_names(release):
+    objects = render_chart("--values", value_set("external-only-tls"), release=release)
+    for name in of_kind(objects, "Service"):
+        assert re.fullmatch("[a-z][a-z0-9-]{0,61}[a-z0-9]", name)
+    # Kubernetes appends a hash of 11 characters to this name in a label of at most 63.
+    assert max(map(len, of_kind(objects, "StatefulSet"))) <= 52
+    assert {item["metadata"]["labels"]["app.kubernetes.io/instance"] for item in objects} == {
+        release
+    }
+
+
+def test_two_releases_in_a_namespace_share_no_object_and_no_pod():
+    first, second = (render_chart(release="a" * 52 + last) for last in "12")
+    assert not {one["metadata"]["name"] for one in first} & {
+        one["metadata"]["name"] for one in second
+    }
+    pod = read_manifests(second).sets[0].pod(0)
+    assert not any(service.selects(pod) for service in read_manifests(first).services)
+
+
+def test_settings_reach_the_nodes_unchanged(tmp_path):
+    rules = "RULE:CN=$(POD_NAME)(.*)$$/$1/"
+    values = {
+        "shape": "separate",
+        "settings": {"log.retention.ms": 2_592_000_000, "reflection.enable": False},
+        "broker": {"settings": {"log.retention.ms": -1, "tls.principal.mapping.rules": rules}},
+    }
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump(values))
+    configs = check_pods(render_chart("--values", tmp_path / "values.yaml"))
+    broker, metadata = configs["millstream-broker-0"], configs["millstream-metadata-0"]
+    assert (metadata.log_retention_ms, broker.log_retention_ms) == (2_592_000_000, -1)
+    assert not broker.reflection_enable
+    assert broker.tls_principal_mapping_rules == rules
+
+
+def test_a_changed_setting_restarts_only_the_pods_that_get_it():
+    before = templates("shape=separate")
+    after = templates(r"shape=separate,broker.settings.search\.workers=1")
+    assert [name for name in before if before[name] != after[name]] == ["millstream-broker"]
+
+
+def test_further_combined_nodes_are_no_voters_and_restart_no_pod():
+    configs = check_pods(render_chart("--set", "node.replicas=11"))
+    assert [one.node_id for one in configs.values() if "metadata" in one.process_roles] == [
+        *configs["millstream-node-10"].voters
+    ]
+    assert configs["millstream-node-3"].process_roles == ("broker", "coordinator")
+    assert len({one.node_id for one in configs.values()}) == 11
+    assert templates("node.replicas=11") == templates("node.replicas=3")
+
+
+def test_only_the_named_pod_may_replace_its_disk_and_no_pod_restarts():
+    values = "maintenance.replaceLostDisk=millstream-node-1"
+    manifests = read_manifests(render_chart("--set", values))
+    arguments = [started(containers_of(manifests, pod)[0])[1] for pod in manifests.sets[0].pods()]
+    assert ["--replace-lost-disk" in words for words in arguments] == [False, True, False]
+    assert templates(values) == templates("shape=combined")
+
+
+@pytest.mark.parametrize("exposure", [BALANCED, f"{NODE_PORT},external.nodePort.host=example.com"])
+def test_each_pod_advertises_its_own_service_by_a_name_in_its_certificate(exposure):
+    objects = render_chart(
+        "--set", f"shape=separate,tls.enabled=true,kafka.enabled=true,{exposure}"
+    )
+    manifests = read_manifests(objects)
+    configs = check_pods(objects)
+    names = {one.pod: one.names for one in requested_certificates(objects)}
+    services = {service.name: service for service in manifests.services}
+    pods = [pod for workload in manifests.sets[1:] for pod in workload.pods()]
+    for pod in pods:
+        service, config = services[f"{pod.name}-external"], configs[pod.name]
+        assert [other for other in pods if service.selects(other)] == [pod]
+        host = service.external_name or "example.com"
+        grpc, kafka = service.node_ports or [port for _, port, _ in service.ports]
+        assert config.advertised_listeners.endswith(f",EXTERNAL://{host}:{grpc}")
+        assert config.kafka_advertised_listener.endswith(f",EXTERNAL://{host}:{kafka}")
+        assert host in names[pod.name]
+    node_ports = [port for service in manifests.services for port in service.node_ports]
+    assert len(node_ports) == len(set(node_ports))
+
+
+def test_required_spreading_keeps_the_given_anti_affinity():
+    [workload] = of_kind(render_chart("--values", value_set("customized")), "StatefulSet").values()
+    affinity = workload["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]
+    given, own = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert given["labelSelector"] == {"matchLabels": {"app": "database"}}
+    assert own["labelSelector"] == workload["spec"]["selector"]
+
+
+def test_the_examples_in_the_manual_work(tmp_path):
+    page = (ROOT / "docs" / "kubernetes.md").read_text().replace("\\\n", "")
+    commands = re.findall(r"^helm install millstream deploy/helm/millstream (.*)", page, re.M)
+    examples = re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)
+    assert commands
+    assert examples
+    for options in commands:
+        assert "millstream-node-0" in check_pods(render_chart(*shlex.split(options)))
+    for example in examples:
+        (tmp_path / "values.yaml").write_text(example)
+        assert check_pods(render_chart("--values", tmp_path / "values.yaml"))
+
+
+def test_the_chart_has_every_dashboard():
+    objects = render_chart("--set", "monitoring.dashboards.enabled=true")
+    found = {
+        name: json.loads(text)
+        for item in objects
+        if "grafana_dashboard" in item["metadata"]["labels"]
+        for name, text in item["data"].items()
+    }
+    files = (DEPLOY / "grafana").glob("*.json")
+    assert found == {path.name: json.loads(path.read_text()) for path in files}
