@@ -210,8 +210,9 @@ class ProcessReader:
 class Writer(threading.Thread):
     """Writes numbered records until it is stopped."""
 
-    def __init__(self, address: str, topic: str, **options: Any) -> None:
+    def __init__(self, address: str, topic: str, pause_s: float = 0.001, **options: Any) -> None:
         super().__init__(daemon=True)
+        self._pause_s = pause_s
         self._topic = topic
         self._producer = Producer(bootstrap_servers=address, linger_ms=1, **options)
         self._stopping = threading.Event()
@@ -236,7 +237,7 @@ class Writer(threading.Thread):
 
             self._producer.produce(self._topic, value, value, on_delivery=delivered)
             self._producer.poll(0)
-            time.sleep(0.001)
+            time.sleep(self._pause_s)
         self._producer.flush(60)
         self._producer.close()
 

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -92,7 +92,15 @@ class Terminal:
     later scripts. A program that runs forever is stopped once it has printed the expected
     output."""
 
-    def __init__(self, folder: Path, environment: Mapping[str, str], port: int = 9092) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        environment: Mapping[str, str],
+        port: int = 9092,
+        launcher: Sequence[str] = (),
+    ) -> None:
+        """``launcher`` precedes every command, for example to run it in a network namespace."""
+        self._launcher = launcher
         self._folder = folder
         self._port = port
         self._kafka_port = port + 1
@@ -102,10 +110,10 @@ class Terminal:
         self._defined = ""
         self._background: list[subprocess.Popen[str]] = []
 
-    def close(self) -> None:
+    def close(self, number: signal.Signals = signal.SIGTERM) -> None:
         """Stop the background processes."""
         for process in self._background:
-            process.terminate()
+            process.send_signal(number)
         for process in self._background:
             process.wait(TIMEOUT_S)
 
@@ -117,7 +125,7 @@ class Terminal:
         output = self._folder / f"background-{len(self._background)}"
         with output.open("w") as file:
             process = subprocess.Popen(
-                ["bash", "-c", f"exec {command}"],
+                [*self._launcher, "bash", "-c", f"exec {command}"],
                 cwd=self._folder,
                 env=self._environment,
                 stdout=file,
@@ -175,7 +183,7 @@ class Terminal:
             command = ["bash", "-c", f"set -o pipefail; {self._defined}\n{code}"]
         with output.open("w") as file:
             process = subprocess.Popen(
-                command,
+                [*self._launcher, *command],
                 cwd=self._folder,
                 env=self._environment,
                 stdin=subprocess.DEVNULL,

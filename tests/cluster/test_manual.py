@@ -50,6 +50,15 @@ WITH_ONE_NODE = (
     "docs/search.md",
     "docs/security.md",
 )
+# The pages whose commands another test or a target runs.
+RUN_ELSEWHERE = {
+    "growing.md": "test_growth.py",
+    "kafka-frameworks.md": "make ecosystem",
+    "logging-recipes.md": "test_logging_recipes.py",
+    "migrating-from-kafka.md": "make migration",
+    "quorum.md": "test_quorum_changes.py",
+    "replicas.md": "test_replicate.py",
+}
 # Programs that pip does not install, by page.
 PROGRAMS = {
     "docs/browsers.md": ("curl", "jq", "perl"),
@@ -122,7 +131,7 @@ def test_tls_by_the_page_for_deploying(terminal: Terminal) -> None:
 
 def test_no_other_page_has_commands_to_run() -> None:
     run = {ROOT / page for page in (*WITH_ONE_NODE, "docs/operations.md")}
-    run.add(ROOT / "docs/logging-recipes.md")  # by test_logging_recipes.py
+    run |= {ROOT / "docs" / page for page in RUN_ELSEWHERE}
     for page in set(PAGES) - run:
         for example in examples(page):
             elsewhere = example.heading == "TLS" or example.language in SETTINGS

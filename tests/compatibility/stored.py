@@ -134,6 +134,24 @@ def read_topic(address: str, topic: str) -> list[list[Any]]:
     return sorted(rows, key=lambda row: row[:2])
 
 
+def check_topic(address: str, topic: str, rows: list[list[Any]]) -> None:
+    """Check that a topic has the records that were stored."""
+    found = read_topic(address, topic)
+    if COMPACTED in topic:  # only the newest value of each key must remain
+        assert [row for row in found if row not in rows] == []
+        newest = {row[3]: row for row in rows}
+        assert [row for row in newest.values() if row[4] and row not in found] == []
+    else:
+        assert found == rows
+
+
+def read_commits(address: str, group: str) -> dict[tuple[str, int], int]:
+    """The committed offsets of a group, by topic and partition."""
+    with Admin(bootstrap_servers=address) as admin:
+        found = admin.list_group_offsets(group)
+    return {(at.topic, at.partition): entry.offset for at, entry in found.items()}
+
+
 def read_rest(address: str, stored: Stored) -> list[tuple[str, int, int]]:
     """Places of the records that the group still has to read."""
     left = sum(len(stored["topics"][name]) for name in _READ_BY_GROUP)

@@ -8,7 +8,6 @@ import pytest
 
 import millstream
 from millstream import (
-    Admin,
     ConsumerRecord,
     OffsetAndMetadata,
     OffsetAndTimestamp,
@@ -16,7 +15,7 @@ from millstream import (
     TopicPartition,
 )
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
-from tests.compatibility.stored import COMPACTED, GROUP, read_rest, read_topic
+from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.surface import describe, missing
@@ -117,20 +116,10 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         if polling := stored.get("polling"):  # first, before the member's session expires
             assert polling_group(node.kafka_bootstrap) == polling
         for topic, rows in stored["topics"].items():
-            found = read_topic(node.address, topic)
-            if topic.endswith(COMPACTED):  # only the newest value of each key must remain
-                assert [row for row in found if row not in rows] == []
-                newest = {row[3]: row for row in rows}
-                assert [row for row in newest.values() if row[4] and row not in found] == []
-            else:
-                assert found == rows
-                if not killed:
-                    assert read_by_kafka(node.kafka_bootstrap, topic, len(rows)) == rows
-        with Admin(bootstrap_servers=node.address) as admin:
-            commits = {
-                (at.topic, at.partition): entry.offset
-                for at, entry in admin.list_group_offsets(GROUP).items()
-            }
+            check_topic(node.address, topic, rows)
+            if not killed and not topic.endswith(COMPACTED):
+                assert read_by_kafka(node.kafka_bootstrap, topic, len(rows)) == rows
+        commits = read_commits(node.address, GROUP)
         assert commits == {(topic, part): at for topic, part, at in stored["groups"][GROUP]}
         left = [
             (topic, row[0], row[1])

@@ -48,7 +48,9 @@ async def forward(
     try:
         return await method(request, **call_options(caller, timeout_s))
     except grpc.RpcError as error:
-        if if_unimplemented and error.code() is grpc.StatusCode.UNIMPLEMENTED:
+        # A node that has the method uses this status too, but gives its own reason.
+        is_unimplemented = error.code() is grpc.StatusCode.UNIMPLEMENTED
+        if if_unimplemented and is_unimplemented and error_of(error).reason != Reason.UNSUPPORTED:
             raise ServiceError(Reason.UNSUPPORTED, if_unimplemented) from None
         is_inside = caller is not None and not caller.listener.name
         raise error_of(error, with_address=is_inside) from None

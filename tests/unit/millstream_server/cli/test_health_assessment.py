@@ -83,7 +83,7 @@ def test_a_quorum_without_a_leader_is_critical():
 
 
 def test_a_metadata_node_that_is_not_connected_is_a_warning():
-    quorum = {"leaderId": 1, "nodes": [{"nodeId": 5, "connected": False}]}
+    quorum = {"leaderId": 1, "nodes": [{"nodeId": one, "connected": one != 5} for one in (1, 4, 5)]}
     assert assess(GOOD, [], quorum).summary == "metadata node 5 is not connected"
 
 
@@ -104,3 +104,12 @@ def test_too_few_replicas_are_a_warning_that_leaves_the_cluster_healthy():
     assert verdict.is_healthy
     down = cluster(*GOOD["nodes"], node(4, "broker", fenced=True))
     assert not assess(down, [topic()], QUORUM).is_healthy
+
+
+def test_a_metadata_node_that_is_not_a_voter_and_a_quorum_of_two_are_advisory_warnings():
+    nodes = cluster(*GOOD["nodes"], node(4, "metadata"))
+    verdict = assess(nodes, [], QUORUM)
+    assert verdict.summary.startswith("metadata node 4 is not in the metadata quorum")
+    assert (verdict.severity, verdict.is_healthy) == (Severity.WARNING, True)
+    two = {"leaderId": 1, "nodes": [*QUORUM["nodes"], {"nodeId": 4, "connected": True}]}
+    assert "has two voters" in assess(nodes, [], two).summary

@@ -1,0 +1,13 @@
+"""Voters are added, removed, replaced and moved by the commands of docs/quorum.md."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.machines.network import run_story
+
+pytestmark = pytest.mark.slow
+
+
+def test_every_procedure_of_the_page(tmp_path: Path) -> None:
+    run_story("quorum_changes", str(tmp_path))

@@ -1,0 +1,113 @@
+"""Changes of the quorum that must be refused or that cannot finish."""
+
+import pytest
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_raft.directory_errors import ForeignDirectory
+from tests.fakes.metadata_quorum import Quorum
+from tests.fakes.waiting import until
+
+ADD, REMOVE, MOVE = public.QUORUM_CHANGE_ADD, public.QUORUM_CHANGE_REMOVE, public.QUORUM_CHANGE_MOVE
+
+
+@pytest.fixture
+async def quorum(tmp_path):
+    made = Quorum(tmp_path, 1)
+    yield made
+    for node_id in list(made.apps):
+        await made.stop(node_id)
+
+
+@pytest.fixture
+async def alter(quorum):
+    view = quorum.view()
+
+    async def call(change, node_id, address=""):
+        request = public.AlterQuorumRequest(change=change, node_id=node_id, address=address)
+        response = await view.alter_quorum(pb.AlterQuorumRequest(change=request), 60_000, None)
+        return response.result
+
+    yield call
+    await view.stop()
+
+
+async def add(alter, node_id, address):
+    while (await alter(ADD, node_id, address)).catching_up:
+        pass
+
+
+async def test_an_added_node_becomes_a_voter_and_repeating_the_request_changes_nothing(
+    quorum, alter
+):
+    address = quorum.prepare(2)
+    await quorum.start(1)
+    await quorum.start(2)
+    await add(alter, 2, address)
+    membership = quorum.apps[1].consensus.membership
+    assert (membership.voters, membership.learners) == ({**dict(quorum.voters), 2: address}, {})
+    await add(alter, 2, address)
+    await alter(REMOVE, 7)
+    assert quorum.apps[1].consensus.membership == membership
+    with pytest.raises(ServiceError, match="quorum move"):
+        await alter(ADD, 2, "127.0.0.1:1")
+
+
+async def test_a_node_that_cannot_catch_up_stays_a_learner_and_can_be_removed(quorum, alter):
+    address = quorum.prepare(2)
+    await quorum.start(1)
+    await quorum.start(2)
+    quorum.apps[2].consensus.message_arrived = lambda sender, envelope: None
+    assert (await alter(ADD, 2, address)).catching_up
+    consensus = quorum.apps[1].consensus
+    assert consensus.membership.learners == {2: address}
+    await quorum.apps[1].controller.read_barrier()  # the only voter still commits alone
+    await alter(REMOVE, 2)
+    assert consensus.membership.members.keys() == {1}
+
+
+async def test_a_node_with_a_quorum_of_its_own_is_neither_added_nor_heard(quorum, alter):
+    address = quorum.prepare(2, joins=False)
+    await quorum.start(1)
+    await quorum.start(2)
+    with pytest.raises(ServiceError, match="format --join"):
+        await alter(ADD, 2, address)
+    consensus = quorum.apps[1].consensus
+    assert consensus.membership.index == 0
+    hello = wire.RaftHello(from_node_id=2, initial_voter_ids=[2], address=address)
+    with pytest.raises(ServiceError, match="formed with the voters"):
+        consensus.check_caller(hello)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        ((REMOVE, 1), Reason.NODE_IN_USE),
+        ((MOVE, 2, "127.0.0.1:1"), Reason.UNKNOWN_NODE),
+        ((ADD, 2, "elsewhere.invalid:1"), Reason.INVALID_REQUEST),
+    ],
+)
+async def test_a_refused_request_changes_nothing(quorum, alter, arguments, reason):
+    await quorum.start(1)
+    with pytest.raises(ServiceError) as refused:
+        await alter(*arguments)
+    assert refused.value.reason == reason
+    assert quorum.apps[1].consensus.membership.index == 0
+
+
+async def test_the_quorum_cannot_change_below_its_metadata_version(quorum, alter):
+    await quorum.start(1, metadata_version_max=3)
+    await until(lambda: quorum.apps[1].controller.image.metadata_version == 3)
+    with pytest.raises(ServiceError, match=r"node 1 has metadata\.version\.max=3") as refused:
+        await alter(REMOVE, 1)
+    assert refused.value.reason == Reason.UNSUPPORTED
+
+
+async def test_an_initial_voter_does_not_start_without_the_addresses_of_the_others(tmp_path):
+    three = Quorum(tmp_path, 3)
+    three.voters = three.voters[:2]
+    with pytest.raises(ForeignDirectory, match=r"controller\.quorum\.voters lacks \[3\]"):
+        await three.start(1)
+    await three.stop(1)
