@@ -32,7 +32,7 @@ class Finding(NamedTuple):
     severity: Severity
     text: str
     node_ids: tuple[int, ...] = ()
-    #: True if nothing has failed, but the placement of replicas makes a failure more harmful than
+    #: True if nothing has failed, but the placement of replicas or voters makes a failure more harmful than
     #: necessary. Waiting does not resolve such a finding.
     advisory: bool = False
 
@@ -79,6 +79,8 @@ class ClusterFacts(NamedTuple):
     disk_problems: Mapping[int, str]
     #: The brokers that did not respond.
     silent_broker_ids: Collection[int] = ()
+    #: Empty if the quorum did not respond.
+    voter_ids: Collection[int] = ()
 
 
 def find_problems(
@@ -114,6 +116,7 @@ def find_problems(
             [one for one in partitions if one.under_replicated],
             may_name,
         ),
+        *_check_voters(facts),
         *_check_layout(facts, may_name),
     ]
 
@@ -151,6 +154,19 @@ def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
         findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
     disconnected = set(facts.disconnected_voter_ids) - down
     return findings + _warn(disconnected, "metadata node", "not connected")
+
+
+def _check_voters(facts: ClusterFacts) -> list[Finding]:
+    """A node with the role metadata adds no safety until it is a voter."""
+    if not facts.voter_ids:
+        return []
+    running = (one.node_id for one in facts.nodes if "metadata" in one.roles and not one.fenced)
+    state = "not in the metadata quorum: run `millstream metadata quorum add`, or remove the role"
+    findings = _warn(set(running) - set(facts.voter_ids), "metadata node", state)
+    if len(facts.voter_ids) == 2:
+        text = "the metadata quorum has two voters, and stops if either fails: add a third"
+        findings.append(Finding(Severity.WARNING, text))
+    return [finding._replace(advisory=True) for finding in findings]
 
 
 def _check_partitions(

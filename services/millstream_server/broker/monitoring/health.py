@@ -60,6 +60,7 @@ def cluster_facts(
             if (reason := one.refusal or one.offline_reason)
         },
         silent_broker_ids=silent_broker_ids,
+        voter_ids=[one.node_id for one in quorum.nodes],
     )
 
 

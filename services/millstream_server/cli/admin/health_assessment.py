@@ -110,6 +110,7 @@ def assess(
         has_controller=cluster.get("controllerId") is not None,
         quorum_has_leader=quorum.get("leaderId") is not None,
         disconnected_voter_ids=[one["nodeId"] for one in quorum["nodes"] if not one["connected"]],
+        voter_ids=[one["nodeId"] for one in quorum["nodes"]],
         disk_problems=disk_problems or {},
     )
     figures = {
