@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, Campaign
+from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, REPLACE, UNSAFE, Campaign
 from tools.campaigns.raft.quorum_damage import Damage, Fate, flip_bit, truncate
 
 pytestmark = pytest.mark.campaign
@@ -30,6 +30,13 @@ async def test_killed_and_stopped_voters_lose_nothing_and_tell_no_old_story(tmp_
     assert campaign.tally.kills == 4
     assert campaign.record.retried > 0
     assert campaign.tally.answered_paused > 0
+
+
+async def test_a_voter_is_replaced_while_voters_are_killed(tmp_path: Path) -> None:
+    campaign = await run(tmp_path, [REPLACE, UNSAFE], [])
+    assert len(campaign.quorum.voters) == 3
+    assert campaign.quorum.voters[-1].node_id == 6
+    assert campaign.faults.strikes.overlapping > 0
 
 
 async def test_a_damaged_voter_refuses_or_comes_back_right(tmp_path: Path) -> None:

@@ -4,9 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from tools.campaigns.raft.kill import ALL, BRIEF, VOTER, Campaign
+from tools.campaigns.raft.kill import ALL, BRIEF, REPLACE, UNSAFE, VOTER, Campaign
+from tools.campaigns.raft.members import WrongMembers
 from tools.campaigns.raft.mutant import (
     answer_reads_without_a_majority,
+    change_the_voters_without_a_majority,
+    drop_the_membership_from_snapshots,
     mutant_command,
     write_the_journal_late,
 )
@@ -39,3 +42,18 @@ async def test_acknowledged_writes_that_no_disk_holds_are_found(tmp_path: Path) 
         if campaign.tally.broken:
             return
     pytest.fail(f"not found; runs that ended early: {ended_early}")
+
+
+async def test_a_snapshot_without_the_membership_is_found(tmp_path: Path) -> None:
+    campaign = Campaign(tmp_path, 1, mutant_command(drop_the_membership_from_snapshots))
+    # The usual error is WrongMembers. But each voter returns to the initial membership at another
+    # moment, so the quorum may also be blocked, or a voter may exit. Each of these fails the run.
+    with pytest.raises((RuntimeError, TimeoutError)) as failure:
+        await campaign.run([REPLACE], [])
+    assert campaign.members.requests > 0, f"the run failed before any change: {failure.value}"
+
+
+async def test_a_removal_that_loses_the_majority_is_found(tmp_path: Path) -> None:
+    campaign = Campaign(tmp_path, 1, mutant_command(change_the_voters_without_a_majority))
+    with pytest.raises(WrongMembers, match="loses the majority"):
+        await campaign.run([UNSAFE], [])

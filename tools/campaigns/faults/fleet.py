@@ -90,6 +90,12 @@ class Fleet:
         process = self._clients[name].process
         return process is not None and process.is_running
 
+    def wait(self, name: str, timeout_s: float) -> None:
+        """Wait until a client has exited, or the time is up."""
+        process = self._clients[name].process
+        if process is not None:
+            process.wait(timeout_s)
+
     def exit_code(self, name: str) -> int | None:
         """Return the exit code of the client's last process, or None while it is running."""
         process = self._clients[name].process

@@ -40,23 +40,24 @@ class ProxiedCluster:
             coordinators=coordinators,
             config=config,
         )
-        # All of 127.0.0.0/8 is loopback. Each node listens on its own address there, and advertises
-        # the address of its proxy.
-        nodes = tuple(
-            replace(
-                node,
-                config={
-                    **node.config,
-                    "listeners": f"{_behind(node.node_id)}:{node.port}",
-                    "advertised.listeners": node.address,
-                    "data.dir": str(data_folder(node) or node.config["data.dir"]),
-                },
-            )
-            for node in plan.nodes
-        )
-        self.cluster = LocalCluster(replace(plan, nodes=nodes), ports=reserved)
+        self.cluster = LocalCluster(plan, ports=reserved)
         self._clients = clients
         self.links = LinkProxies(random, self._names_by_pid)
+        nodes = tuple(self.behind_proxy(node, data_folder(node)) for node in plan.nodes)
+        self.cluster.plan = replace(plan, nodes=nodes)
+
+    def behind_proxy(self, node: NodePlan, data_folder: Path | None = None) -> NodePlan:
+        """Add a proxy for a node, and return the node with the settings that it needs for that."""
+        # All of 127.0.0.0/8 is loopback. Each node listens on its own address there, and advertises
+        # the address of its proxy.
+        self.links.add(node.name, node.port, _behind(node.node_id), node.port)
+        config = {
+            **node.config,
+            "listeners": f"{_behind(node.node_id)}:{node.port}",
+            "advertised.listeners": node.address,
+            "data.dir": str(data_folder or node.config["data.dir"]),
+        }
+        return replace(node, config=config)
 
     @property
     def names(self) -> list[str]:
@@ -64,8 +65,6 @@ class ProxiedCluster:
         return [node.name for node in self.cluster.plan.nodes]
 
     def __enter__(self) -> "ProxiedCluster":
-        for node in self.cluster.plan.nodes:
-            self.links.add(node.name, node.port, _behind(node.node_id), node.port)
         self.cluster.start()
         return self
 

@@ -170,9 +170,7 @@ class Campaign:
         stuck += fleet.end("member") + fleet.end("reader")
         problems += [f"{name} did not exit and had to be killed" for name in stuck]
         fleet.start("final-1", "final", topics=self.world.topic_list)
-        deadline_s = time.monotonic() + _FINAL_S
-        while fleet.is_running("final-1") and time.monotonic() < deadline_s:
-            time.sleep(0.1)
+        fleet.wait("final-1", _FINAL_S)
         if fleet.exit_code("final-1") != 0:
             problems.append(f"the final reader exited with code {fleet.exit_code('final-1')}")
         with contextlib.suppress(ProcessLookupError):

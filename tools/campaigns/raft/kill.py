@@ -8,6 +8,10 @@ Most rounds kill the leader. Others kill a random voter, or all voters at once. 
 the leader, either until a new leader is elected or for longer than a leader may go without hearing
 from a majority, and then ask it for state that it cannot know.
 
+Other rounds change the membership. One kind adds a voter and removes another, and kills nodes
+during both changes. The other kind kills a voter, and requests a removal that would lose the
+majority, which must be rejected.
+
 Next, single voters are restarted with a corrupt file. Each must refuse to start with a clear
 message, stop with a clear message when the leader reveals that it lost entries, or recover with the
 correct data. Finally, two voters are corrupted at once.
@@ -21,15 +25,14 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command
-from tests.linearizability.checker import SearchTooLong, find_violation
-from tests.linearizability.history import Operation, Read
-from tools.campaigns.raft.metadata_clients import MetadataClient, Record
+from tools.campaigns.raft.change_faults import ChangeFaults
+from tools.campaigns.raft.members import Members
+from tools.campaigns.raft.metadata_load import LAST_READERS, Findings, MetadataLoad
 from tools.campaigns.raft.paused_leader import Known, PausedLeader
 from tools.campaigns.raft.quorum_damage import (
     DAMAGES,
@@ -39,26 +42,22 @@ from tools.campaigns.raft.quorum_damage import (
     Outcome,
     VoterDamage,
 )
-from tools.campaigns.raft.quorum_faults import Quorum
+from tools.campaigns.raft.quorum_faults import SNAPSHOT_ENTRIES, Quorum
 from tools.figures import integer, print_result, progress
 
 LEADER, VOTER, ALL, PAUSE, BRIEF = "leader", "voter", "all", "pause", "brief pause"
-_WEIGHTS = {LEADER: 65, VOTER: 10, ALL: 10, PAUSE: 8, BRIEF: 7}
+REPLACE, UNSAFE = "replacement", "unsafe removal"
+_WEIGHTS = {LEADER: 65, VOTER: 6, ALL: 7, PAUSE: 6, BRIEF: 5, REPLACE: 9, UNSAFE: 2}
 _ROUNDS_PER_GENERATION = 5
-_WRITES_MIN = 100
 _CLIENTS = 6
-# The process numbers, in the histories, of the clients that read everything at the end.
-_LAST_READERS = 1000
 # The process number of the client that queries a paused leader.
 _PAUSED_READER = 500
 # Long enough for messages in flight over loopback to arrive.
 _SENT_S = 0.03
-_RECOVERY_S = 60.0
-_BESIDE_SHOWN = 3000
 
 
 @dataclass
-class Tally:
+class Tally(Findings):
     """The faults that were injected into the quorum, and their effects."""
 
     rounds: Counter[str] = field(default_factory=Counter)
@@ -70,15 +69,6 @@ class Tally:
     fates_of_two: dict[str, Counter[Fate]] = field(default_factory=lambda: defaultdict(Counter))
     # The barriers and linearizable reads that a paused leader responded to after it resumed.
     answered_paused: int = 0
-    wrong: list[str] = field(default_factory=list)
-    lost: list[str] = field(default_factory=list)
-    violations: list[str] = field(default_factory=list)
-    undecided: int = 0
-
-    @property
-    def broken(self) -> list[str]:
-        """All violated guarantees."""
-        return [*self.lost, *self.violations, *self.wrong]
 
 
 class Campaign:
@@ -92,12 +82,12 @@ class Campaign:
     ) -> None:
         """``command`` returns the command line that starts a node."""
         self.quorum = Quorum(folder, command)
-        self.record = Record()
         self.tally = Tally()
         self._chance = random.Random(seed)
-        self._stop = asyncio.Event()
-        self._tasks: list[asyncio.Task[None]] = []
-        self._clients: list[MetadataClient] = []
+        self.load = MetadataLoad(self._chance, self.tally)
+        self.record = self.load.record
+        self.members = Members(self.quorum.cluster)
+        self.faults = ChangeFaults(self.members, seed)
 
     async def run(
         self,
@@ -106,60 +96,30 @@ class Campaign:
         damages_of_two: Sequence[Damage] = (),
     ) -> None:
         """Run the campaign, and leave the results in ``tally`` and ``record``. Raises TimeoutError
-        or RuntimeError if the quorum does not recover."""
+        or RuntimeError if the quorum does not recover, or a voter has the wrong membership."""
         await asyncio.to_thread(self.quorum.start)
         try:
-            await self._begin_load()
+            await self.load.begin([self.quorum.broker_address], self.members.addresses, _CLIENTS)
             for number, kind in enumerate(rounds, 1):
                 if number % _ROUNDS_PER_GENERATION == 0:
-                    await self._keeper.open_generation()
+                    await self.load.open_generation()
                 await self._round(kind)
                 gap = f"no write for {self.tally.gaps_ms[kind][-1]:.0f} ms"
-                progress(f"round {number}/{len(rounds)} {kind}: {gap}; {self._so_far()}")
+                progress(f"round {number}/{len(rounds)} {kind}: {gap}; {self.load.so_far()}")
             await asyncio.to_thread(self.quorum.wait_snapshots)
             for damage in damages:
                 await self._damage(damage)
-            await self._end_load()
+            await self.load.end()
             if damages_of_two:
                 await asyncio.to_thread(VoterDamage(self.quorum).wait_noted)
             for damage in damages_of_two:
                 await self._damage_two(damage)
-            await self._read_at_the_end()
+            await self.load.read_everywhere(self.members.addresses)
         finally:
-            self._stop.set()
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
-            await asyncio.gather(*(client.calls.close() for client in self._clients))
+            await self.load.close()
+            await self.members.close()
             await asyncio.to_thread(self.quorum.stop)
-        self._judge()
-
-    async def _begin_load(self) -> None:
-        broker, addresses = self.quorum.broker_address, self.quorum.addresses
-        self._keeper = self._client(0, [broker])
-        await self._keeper.open_generation()
-        self._spawn(self._client(1, [broker]).probe(self._stop))
-        for number in range(_CLIENTS):
-            turn = number % len(addresses)
-            client = self._client(2 + number, addresses[turn:] + addresses[:turn])
-            self._spawn(client.run(self._stop))
-        await self._until_probed(time.monotonic())
-
-    async def _end_load(self) -> None:
-        # Otherwise a short campaign on a slow machine would check very few writes.
-        while self.record.acknowledged <= _WRITES_MIN and not self.record.wrong:
-            await self._until_probed(time.monotonic())
-        self._stop.set()
-        await asyncio.gather(*self._tasks)
-
-    def _client(self, process: int, addresses: Sequence[str]) -> MetadataClient:
-        chance = random.Random(self._chance.random())
-        client = MetadataClient(process, addresses, self.record, chance)
-        self._clients.append(client)
-        return client
-
-    def _spawn(self, work: Any) -> None:
-        self._tasks.append(asyncio.get_running_loop().create_task(work))
+        self.load.judge()
 
     async def _round(self, kind: str) -> None:
         quorum, chance = self.quorum, self._chance
@@ -167,6 +127,10 @@ class Campaign:
         begin = time.monotonic()
         if kind in (PAUSE, BRIEF):
             await self._pause(leader, self._chance.uniform(1.5, 3.0) if kind == PAUSE else 0.0)
+        elif kind == REPLACE:
+            await self._replace()
+        elif kind == UNSAFE:
+            await self._remove_unsafely()
         else:
             names = [node.name for node in quorum.voters]
             victims = {LEADER: [leader], VOTER: [chance.choice(names)], ALL: names}[kind]
@@ -176,10 +140,31 @@ class Campaign:
             await asyncio.to_thread(quorum.restart, *victims)
         self.tally.rounds[kind] += 1
         await asyncio.to_thread(quorum.wait_ready)
-        await self._until_probed(time.monotonic())
+        await self.load.until_probed(time.monotonic())
         await asyncio.sleep(chance.uniform(0.1, 0.8))
-        self.tally.gaps_ms[kind].append(self._gap_ms(begin))
-        self._fail_early()
+        self.tally.gaps_ms[kind].append(self.load.gap_ms(begin))
+
+    async def _replace(self) -> None:
+        members = self.members
+        old = self._chance.choice(members.voters)
+        new = await members.start_new()
+        self.load.spread(members.addresses)
+        await self.faults.disturb(members.add(new), new)
+        await members.check_agreed()
+        await self.faults.disturb(members.remove(old), old)
+        await members.stop(old)
+        self.quorum.voters = tuple(members.voters)
+        self.load.spread(members.addresses)
+        # After this many entries, the membership is left only in the snapshots.
+        await members.check_agreed(2 * SNAPSHOT_ENTRIES)
+
+    async def _remove_unsafely(self) -> None:
+        killed, removed = self._chance.sample(self.quorum.voters, 2)
+        await asyncio.to_thread(self.quorum.kill, killed.name)
+        self.tally.kills += 1
+        await self.members.remove_in_vain(removed)
+        await asyncio.to_thread(self.quorum.restart, killed.name)
+        await self.members.check_agreed()
 
     async def _pause(self, leader: str, at_least_s: float) -> None:
         """Pause the leader until the others have elected a new one, and for at least
@@ -190,15 +175,15 @@ class Campaign:
         with the new leader's first messages.
         """
         address = self.quorum.cluster.node(leader).address
-        paused = PausedLeader(address, self._client(_PAUSED_READER, [address]))
+        paused = PausedLeader(address, self.load.client(_PAUSED_READER, [address]))
         await paused.connect()
         self.quorum.pause(leader)
         begin = time.monotonic()
         await asyncio.sleep(at_least_s)
-        await self._until_probed(begin + _SENT_S)
+        await self.load.until_probed(begin + _SENT_S)
         # The paused leader may know of that write, which may have begun before the pause. It cannot
         # know of the next one.
-        await self._until_probed(time.monotonic())
+        await self.load.until_probed(time.monotonic())
         known = Known(self.record.probed_value, self.record.probed_version)
         await paused.ask(self.record.probe_name)
         self.quorum.resume(leader)
@@ -213,10 +198,9 @@ class Campaign:
         inflict = VoterDamage(quorum).inflict
         done = await asyncio.to_thread(inflict, {victim.name: damage}, self._chance)
         self._note(damage, done, self.tally.fates)
-        reader = self._client(_LAST_READERS - victim.node_id, [victim.address])
+        reader = self.load.client(LAST_READERS - victim.node_id, [victim.address])
         await reader.read_all()
-        await self._until_probed(time.monotonic())
-        self._fail_early()
+        await self.load.until_probed(time.monotonic())
 
     async def _damage_two(self, damage: Damage) -> None:
         """Corrupt two voters at once. The writes have stopped, and every voter has recorded that
@@ -237,82 +221,10 @@ class Campaign:
             fates[str(damage)][outcome.fate] += 1
             progress(f"{damage} at {name}: {outcome.fate.value} {outcome.sentence}")
 
-    async def _until_probed(self, moment: float) -> None:
-        """Wait for a write that was acknowledged after this moment. Raises TimeoutError."""
-        async with asyncio.timeout(_RECOVERY_S):
-            while self.record.probed_s <= moment:
-                self.record.probed.clear()
-                await self.record.probed.wait()
-
-    def _gap_ms(self, begin: float) -> float:
-        moments = self.record.probe_s
-        return 1000 * max(after - before for before, after in pairwise(moments) if after > begin)
-
-    def _fail_early(self) -> None:
-        for task in self._tasks:
-            if task.done():
-                task.result()
-
-    async def _read_at_the_end(self) -> None:
-        """Read all state from every node, and check that the nodes agree."""
-        told: list[dict[str, bytes]] = []
-        for number, address in enumerate(self.quorum.addresses):
-            reader = self._client(_LAST_READERS + number, [address])
-            await reader.read_all()
-            told.append(await reader.topics())
-        for topics, address in zip(told, self.quorum.addresses, strict=True):
-            if topics != told[0]:
-                self.tally.wrong.append(f"{address} reports different topics than the other nodes")
-            self.tally.lost += [f"topic {name}" for name in self.record.kept - topics.keys()]
-            gone = self.record.deleted & topics.keys()
-            self.tally.lost += [f"deletion of {name}" for name in gone]
-
-    def _judge(self) -> None:
-        self.tally.wrong += self.record.wrong
-        for key, operations in self.record.histories.items():
-            self.tally.lost += [f"{key}: {one}" for one in lost_writes(operations)]
-            try:
-                violation = find_violation(operations)
-            except SearchTooLong:
-                self.tally.undecided += 1
-                progress(f"{key}: no verdict on {len(operations)} operations")
-                continue
-            if violation is not None:
-                self.tally.violations.append(f"{key}: {violation}"[:_BESIDE_SHOWN])
-
-    def _so_far(self) -> str:
-        return (
-            f"{self.record.acknowledged} acknowledged, {self.record.unknown} unknown, "
-            f"{self.record.reads} reads"
-        )
-
-
-def lost_writes(operations: Sequence[Operation]) -> set[Operation]:
-    """Return the acknowledged writes that definitely followed the write whose value the final read
-    returned. Unlike the linearizability check, this needs no search."""
-    by_value = {one.action.value: one for one in operations if not isinstance(one.action, Read)}
-    lost: set[Operation] = set()
-    for read in operations:
-        if read.process < _LAST_READERS or not isinstance(read.action, Read):
-            continue
-        source = by_value.get(read.action.value)
-        if read.action.value is None or source is None or source.end is None:
-            continue
-        lost.update(
-            one
-            for one in operations
-            if not isinstance(one.action, Read)
-            and getattr(one.action, "succeeded", True)
-            and one.end is not None
-            and source.end < one.call
-            and one.end < read.call
-        )
-    return lost
-
 
 def schedule(count: int, chance: random.Random) -> list[str]:
     """Return random kinds of rounds. The first rounds cover every kind once."""
-    kinds = [LEADER, ALL, PAUSE, BRIEF, VOTER][:count]
+    kinds = [LEADER, REPLACE, ALL, PAUSE, BRIEF, VOTER, UNSAFE][:count]
     return kinds + chance.choices([*_WEIGHTS], [*_WEIGHTS.values()], k=count - len(kinds))
 
 
@@ -324,20 +236,13 @@ def percentile(values: Sequence[float], share: float) -> float:
 
 def result_of(campaign: Campaign) -> dict[str, Any]:
     """The figures of a run."""
-    tally, record = campaign.tally, campaign.record
+    tally, strikes = campaign.tally, campaign.faults.strikes
     return {
         "rounds": sum(tally.rounds.values()),
         "rounds_by_kind": dict(tally.rounds),
-        "kills": tally.kills,
-        "acknowledged": record.acknowledged,
-        "acknowledged_on_retry": record.retried,
-        "repeated": record.repeated,
-        "unknown": record.unknown,
-        "reads": record.reads,
-        "lost": len(tally.lost),
-        "violations": len(tally.violations),
-        "undecided": tally.undecided,
-        "wrong": len(tally.wrong),
+        "kills": tally.kills + strikes.kills,
+        **campaign.load.figures(),
+        "faults_during_changes": strikes.figures(),
         "answered_by_paused_leaders": tally.answered_paused,
         "damage": coverage(tally.fates),
         "damage_of_two_at_once": coverage(tally.fates_of_two),
@@ -345,6 +250,7 @@ def result_of(campaign: Campaign) -> dict[str, Any]:
         "gap_ms": spread(tally.gaps_ms[LEADER]),
         "gap_ms_paused_leader": spread(tally.gaps_ms[PAUSE] + tally.gaps_ms[BRIEF]),
         "gap_ms_whole_quorum": spread(tally.gaps_ms[ALL]),
+        "gap_ms_replacement": spread(tally.gaps_ms[REPLACE]),
     }
 
 

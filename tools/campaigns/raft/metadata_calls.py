@@ -17,12 +17,13 @@ from millstream.v1 import metadata_service_pb2_grpc as pb_grpc
 
 _CALL_TIMEOUT_S = 3.0
 _RETRY_PAUSE_S = 0.05
-_PATIENCE_S = 20.0
+_PATIENCE_S = 120.0
 # Reconnect quickly after a killed node has restarted.
-_OPTIONS = (
+CHANNEL_OPTIONS = (
     ("grpc.initial_reconnect_backoff_ms", 50),
-    ("grpc.min_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 300),
+    # Despite its name, this is the timeout of a connection attempt.
+    ("grpc.min_reconnect_backoff_ms", 10_000),
     ("grpc.enable_retries", 0),
     # Each client has its own connections, as if it were a separate process.
     ("grpc.use_local_subchannel_pool", 1),
@@ -32,7 +33,7 @@ _TRY_AGAIN = frozenset(
     {"THROTTLED", "NOT_CONTROLLER", "NODE_SHUTTING_DOWN", "VERSION_CONFLICT", "UNAVAILABLE"}
 )
 # The errors that occur while a node is temporarily cut off from the others.
-_COMES_BACK = frozenset({"UNAVAILABLE", "TIMED_OUT"})
+_COMES_BACK = frozenset({"UNAVAILABLE", "QUORUM_UNAVAILABLE", "TIMED_OUT"})
 LINEARIZABLE = pb.ReadConsistency(linearizable=True)
 
 Method = Callable[[Any, float], Awaitable[Any]]
@@ -59,15 +60,21 @@ class MetadataCalls:
 
     def __init__(self, addresses: Sequence[str], chance: random.Random) -> None:
         """The first address is the client's preferred node."""
-        self._channels = [grpc.aio.insecure_channel(one, options=_OPTIONS) for one in addresses]
-        self._stubs = [pb_grpc.MetadataServiceStub(channel) for channel in self._channels]
+        self._channels: dict[str, grpc.aio.Channel] = {}
+        self.use(addresses)
         self._chance = chance
         self._session_id = 0
         self._sequence = 0
 
+    def use(self, addresses: Sequence[str]) -> None:
+        """Send all further attempts to these nodes, and prefer the first one."""
+        for address in set(addresses) - self._channels.keys():
+            self._channels[address] = grpc.aio.insecure_channel(address, CHANNEL_OPTIONS)
+        self._stubs = [pb_grpc.MetadataServiceStub(self._channels[one]) for one in addresses]
+
     async def close(self) -> None:
         """Close the connections."""
-        await asyncio.gather(*(channel.close() for channel in self._channels))
+        await asyncio.gather(*(channel.close() for channel in self._channels.values()))
 
     def next_request_id(self) -> pb.RequestId:
         """Return a new request id. Call ``open_session`` first."""

@@ -32,7 +32,7 @@ LIVES = 2
 _KEY = "retention.ms"
 _FIRST_VALUE = 1_000_000
 _DEADLINE_S = 20.0
-_SESSION_DEADLINE_S = 60.0
+_SESSION_DEADLINE_S = 120.0
 _PATIENCE = 0.85
 _REPEATED = 0.2
 
@@ -142,9 +142,14 @@ class MetadataClient:
         record = self._record
         await self.calls.open_session(_SESSION_DEADLINE_S)
         for name in record.standing(record.generation + 1):
-            outcome = await self._create(name, next(record.values))
-            if outcome.answer is None:
-                raise RuntimeError(f"{name} could not be created: {outcome.refusal}")
+            deadline_s = time.monotonic() + _SESSION_DEADLINE_S
+            while (outcome := await self._create(name, next(record.values))).answer is None:
+                # An earlier attempt with an unknown outcome may have created the topic.
+                if outcome.refusal and outcome.refusal.code == "TOPIC_ALREADY_EXISTS":
+                    break
+                if time.monotonic() >= deadline_s:
+                    raise RuntimeError(f"{name} could not be created: {outcome.refusal}")
+                await asyncio.sleep(0.1)
         record.generation += 1
 
     async def read_all(self) -> None:

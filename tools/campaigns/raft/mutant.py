@@ -14,7 +14,11 @@ from weakref import WeakKeyDictionary
 from msgspec.structs import replace
 
 from millstream_raft.journal import Journal
+from millstream_raft.membership import changes
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
+from millstream_raft.pysyncobj_core import RaftCore
+from millstream_raft.raft_messages import LogEntry
+from millstream_raft.snapshot_file import Snapshot
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command
@@ -54,10 +58,31 @@ def write_the_journal_late() -> None:
     Journal.sync = sync  # type: ignore[method-assign]
 
 
+def drop_the_membership_from_snapshots() -> None:
+    """Write snapshots without the membership, so that a change is lost with its log entry."""
+    real = RaftCore.dump
+
+    def dump(self: RaftCore, last: LogEntry, previous: LogEntry) -> Snapshot:
+        return Snapshot(last, previous, real(self, last, previous).state, None)
+
+    RaftCore.dump = dump  # type: ignore[method-assign]
+
+
+def change_the_voters_without_a_majority() -> None:
+    """Accept a change even if too few of the resulting voters respond."""
+    changes._check_majority = lambda voters, current: None
+
+
 _LATE_S = 0.5
 _BELIEVES_MS = 60_000
 _FAULTS = {
-    fault.__name__: fault for fault in (answer_reads_without_a_majority, write_the_journal_late)
+    fault.__name__: fault
+    for fault in (
+        answer_reads_without_a_majority,
+        write_the_journal_late,
+        drop_the_membership_from_snapshots,
+        change_the_voters_without_a_majority,
+    )
 }
 
 

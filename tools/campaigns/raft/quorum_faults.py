@@ -45,11 +45,6 @@ class Quorum:
         self._channel = grpc.insecure_channel(broker.address)
         self._metadata = pb_grpc.MetadataServiceStub(self._channel)
 
-    @property
-    def addresses(self) -> list[str]:
-        """The addresses of all nodes. Every node serves the public metadata API."""
-        return [node.address for node in self.cluster.plan.nodes]
-
     def start(self) -> None:
         """Start everything. Raises ClusterStartError."""
         self.cluster.start()
