@@ -119,13 +119,16 @@ class LinkProxies:
 
     def add(self, node: str, front_port: int, host: str, port: int) -> None:
         """Add a proxy that forwards ``front_port`` to a node's ``host:port``. While the node is
-        down, connections are refused, as they would be without a proxy."""
+        down or not listening yet, connections are refused, as they would be without a proxy."""
 
         async def accepted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             await self._relay(node, (host, port), reader, writer)
 
-        def listen() -> Coroutine[Any, Any, asyncio.Server]:
-            return asyncio.start_server(accepted, LOOPBACK, front_port)
+        async def listen() -> asyncio.Server:
+            # Accepting the retries of all other nodes during a start would delay every link.
+            _, probe = await asyncio.open_connection(host, port)
+            probe.close()
+            return await asyncio.start_server(accepted, LOOPBACK, front_port)
 
         self._doors[node] = listen
         if self._watching is None:
@@ -195,7 +198,8 @@ class LinkProxies:
             running = set(self._pids().values())
             for node, listen in list(self._doors.items()):
                 if node in running and node not in self._servers:
-                    self._servers[node] = await listen()
+                    with contextlib.suppress(ConnectionError):
+                        self._servers[node] = await listen()
                 elif node not in running and node in self._servers:
                     self._servers.pop(node).close()
             await asyncio.sleep(_WATCH_S)

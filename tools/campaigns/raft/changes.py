@@ -18,7 +18,7 @@ import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Any
@@ -66,10 +66,14 @@ STEPS = (
 class Campaign:
     """One run on one cluster, which the campaign starts and stops."""
 
-    def __init__(self, folder: Path, seed: int) -> None:
+    def __init__(self, folder: Path, seed: int, config: Mapping[str, Any] | None = None) -> None:
+        """``config`` has additional settings for all nodes."""
         self._chance = random.Random(seed)
         self._proxied = ProxiedCluster(
-            folder / "cluster", random.Random(seed), metadata=1, config=_CONFIG
+            folder / "cluster",
+            random.Random(seed),
+            metadata=1,
+            config={**_CONFIG, **(config or {})},
         )
         self._cluster = self._proxied.cluster
         self.members = Members(self._cluster, self._proxied.behind_proxy)
