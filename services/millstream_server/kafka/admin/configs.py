@@ -106,7 +106,10 @@ class Configs:
                 if resource.resource_type == _TOPIC:
                     topic = topic_by_name(change.image, resource.resource_name)
                     values = {one.name: self._value(topic, one) for one in kept}
-                    unset = [one.name for one in resource.configs if one.name not in values]
+                    # As in Kafka, deleting an unknown setting has no effect. MirrorMaker deletes
+                    # every default setting of its source, which may be a newer Kafka.
+                    named = {one.name for one in resource.configs}
+                    unset = sorted(named & topic_config.TOPIC_CONFIG_KEYS.keys() - values.keys())
                     await _alter(change, topic, values, unset, request.validate_only)
         return incremental.IncrementalAlterConfigsResponse(responses=results)
 

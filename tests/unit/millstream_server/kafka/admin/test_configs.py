@@ -72,6 +72,13 @@ def test_single_keys_are_changed(admin, coordinator):
     assert admin.own_configs("keys") == {"cleanup.policy": "compact", "retention.ms": "7"}
 
 
+def test_deleting_an_unknown_setting_has_no_effect(admin):
+    admin.create("mirrored")
+    changes = (DELETE, "remote.copy.lag.ms", None), (SET, "retention.ms", "7")
+    assert alter(admin, "mirrored", *changes) == "none"
+    assert admin.own_configs("mirrored") == {"retention.ms": "7"}
+
+
 @pytest.mark.parametrize(
     ("change", "code"),
     [
