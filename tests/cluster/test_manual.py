@@ -21,6 +21,7 @@ NOT_RUN = {
     "pip install": "needs a package registry",
     "docker ": "needs a Docker daemon and a registry of images",
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
+    "helm ": "needs a Kubernetes cluster; tests/unit/chart renders these commands",
     "make ": "takes minutes to hours; the targets are checked below",
     "millstream tail ": "runs until it is stopped; test_search_commands.py stops it",
     "millstream format --config node": "test_late_metadata_node.py does, for each node",

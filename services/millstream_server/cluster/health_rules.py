@@ -32,8 +32,8 @@ class Finding(NamedTuple):
     severity: Severity
     text: str
     node_ids: tuple[int, ...] = ()
-    #: True if nothing has failed, but the placement of replicas or voters makes a failure more harmful than
-    #: necessary. Waiting does not resolve such a finding.
+    #: True if nothing has failed, but the placement of replicas or voters makes a failure more
+    #: harmful than necessary. Waiting does not resolve such a finding.
     advisory: bool = False
 
 

@@ -42,7 +42,7 @@ def inspector(dial: Dial) -> Inspector:
                 )
             except ServiceError as error:
                 raise _invalid(
-                    f"the controller cannot use node {node_id} at {address}: {error.message}. "
+                    f"the controller cannot use node {node_id} at {address}: {error}. "
                     "Check the address, and that the node is running"
                 ) from None
 

@@ -242,7 +242,12 @@ class NodeConfig(BaseModel):
         "a DNS name or a proxy. IP addresses, localhost and the host of advertised.listeners need "
         "no entry.",
     )
-    rack: str = _key("broker.rack", "", "Rack or zone of the node. Replicas are spread over racks.")
+    rack: str = _key(
+        "broker.rack",
+        "",
+        "Rack, host or zone of the node, or a path such as zone/host. Replicas are spread over "
+        "racks.",
+    )
     controller_quorum_voters: tuple[str, ...] = _key(
         "controller.quorum.voters",
         (),

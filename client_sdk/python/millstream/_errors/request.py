@@ -165,7 +165,7 @@ class UnknownNodeError(RequestError):
 
 
 class NodeInUseError(RequestError):
-    """The node cannot be unregistered, because it is still running, has replicas or owns shards."""
+    """The node is still running, has replicas or owns shards, or the quorum's majority needs it."""
 
     code = "NODE_IN_USE"
 

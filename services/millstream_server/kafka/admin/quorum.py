@@ -54,14 +54,14 @@ def _partition(quorum: public.DescribeQuorumResponse) -> describe.PartitionData:
         leader_id=quorum.leader_id,
         leader_epoch=quorum.term,
         high_watermark=quorum.commit_index + 1,
-        current_voters=[
-            describe.ReplicaState(
-                one.node_id,
-                log_end_offset=one.last_index + 1 if one.HasField("last_index") else _UNKNOWN,
-            )
-            for one in quorum.nodes
-        ],
+        current_voters=[_replica(one) for one in quorum.nodes],
+        observers=[_replica(one) for one in quorum.learners],
     )
+
+
+def _replica(node: public.QuorumNode) -> describe.ReplicaState:
+    end_offset = node.last_index + 1 if node.HasField("last_index") else _UNKNOWN
+    return describe.ReplicaState(node.node_id, log_end_offset=end_offset)
 
 
 def _unknown_partitions(request: describe.DescribeQuorumRequest) -> describe.DescribeQuorumResponse:
