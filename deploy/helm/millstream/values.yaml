@@ -80,6 +80,7 @@ auth:
   # A Secret whose key `token` holds the admin token.
   adminTokenSecret: ""
   # A Secret whose key `secret` holds the cluster secret. Several nodes need it without TLS, and SCRAM should have it.
+  # In a running cluster, set it in an upgrade of its own before you set enabled.
   clusterSecret: ""
   # Principals to which ACLs do not apply, each as User:NAME.
   superUsers: []
@@ -108,6 +109,7 @@ external:
     # As tls.clientAuth.
     clientAuth: ""
     # A Secret of the type kubernetes.io/tls, with a certificate for all external names. Empty: the nodes' own certificates.
+    # If clients need a certificate and tls.enabled is false, its key ca.crt must hold the private CA that issues their certificates.
     existingSecret: ""
   # required, optional or "off" (in quotes). Empty: required if auth is enabled, and otherwise off.
   authentication: ""

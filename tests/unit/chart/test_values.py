@@ -111,6 +111,12 @@ def test_a_changed_setting_restarts_only_the_pods_that_get_it():
     assert [name for name in before if before[name] != after[name]] == ["millstream-broker"]
 
 
+def test_nodes_can_get_the_cluster_secret_before_authentication_is_turned_on():
+    config = check_pods(render_chart("--set", "auth.clusterSecret=cluster"))["millstream-node-0"]
+    assert config.cluster_secret_file
+    assert config.authentication_mode == "off"
+
+
 def test_further_combined_nodes_are_no_voters_and_restart_no_pod():
     configs = check_pods(render_chart("--set", "node.replicas=11"))
     assert [one.node_id for one in configs.values() if "metadata" in one.process_roles] == [

@@ -79,10 +79,11 @@ Takes (list ROOT WORKLOAD).
   {{- if .enabled -}}
     {{- $_ := merge $settings (dict "authentication.mode" .authentication "authorization.mode" .authorization) -}}
     {{- if .adminTokenSecret }}{{ $_ = set $settings "admin.token.file" "/etc/millstream/admin/token" }}{{ end -}}
-    {{- if .clusterSecret }}{{ $_ = set $settings "cluster.secret.file" "/etc/millstream/cluster/secret" }}{{ end -}}
     {{- if .superUsers }}{{ $_ = set $settings "super.users" (join ";" .superUsers | replace "$" "$$") }}{{ end -}}
-    {{- if .allowPlaintextCredentials }}{{ $_ = set $settings "plaintext.credentials.allow" true }}{{ end -}}
   {{- end -}}
+  {{- /* A running cluster needs these on all nodes before authentication is turned on. */ -}}
+  {{- if .clusterSecret }}{{ $_ := set $settings "cluster.secret.file" "/etc/millstream/cluster/secret" }}{{ end -}}
+  {{- if .allowPlaintextCredentials }}{{ $_ := set $settings "plaintext.credentials.allow" true }}{{ end -}}
 {{- end -}}
 {{- if and $values.external.enabled $workload.hasClients -}}
   {{- range $name, $value := include "millstream.externalSettings" . | fromJson -}}

@@ -64,8 +64,8 @@ tls.certManager.renewBefore must be shorter than tls.certManager.duration.
 
 {{- with $values.auth }}
   {{- if not .enabled }}
-    {{- if or .adminTokenSecret .clusterSecret .superUsers .allowPlaintextCredentials }}
-The values under auth have no effect without auth.enabled=true.
+    {{- if or .adminTokenSecret .superUsers }}
+auth.adminTokenSecret and auth.superUsers have no effect without auth.enabled=true.
     {{- end }}
   {{- else }}
     {{- if not (or .adminTokenSecret .superUsers) }}
