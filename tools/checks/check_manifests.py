@@ -100,7 +100,8 @@ def check_image_names() -> None:
     (image,) = yaml.safe_load((BASE / "kustomization.yaml").read_text())["images"]
     check_image("kustomization.yaml", f"{image['newName']}:{image['newTag']}")
     for path in (DEPLOY / "Dockerfile", ROOT / "README.md", *(ROOT / "docs").glob("*.md")):
-        for name in re.findall(r"docker (?:build|run) .*?(?<= )(millstream\S*)", path.read_text()):
+        text = path.read_text().replace("\\\n", "")
+        for name in re.findall(r"docker (?:build|run) .*?(?<= )(?<!--name )(millstream\S*)", text):
             check_image(path.name, name)
 
 
