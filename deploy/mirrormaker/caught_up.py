@@ -85,6 +85,8 @@ def _read(
     settings: Settings, starts: Mapping[Partition, int], *, first_only: bool
 ) -> Iterator[Message]:
     """Yield each partition's committed records, and then an event for its end."""
+    if not starts:
+        return
     own = {
         "group.id": "mirrormaker-caught-up",  # required, but the group is never joined
         "enable.auto.commit": False,
