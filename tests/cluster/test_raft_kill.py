@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, REPLACE, UNSAFE, Campaign
+from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, REPLACE, RETURN, UNSAFE, Campaign
 from tools.campaigns.raft.quorum_damage import Damage, Fate, flip_bit, truncate
 
 pytestmark = pytest.mark.campaign
@@ -32,8 +32,8 @@ async def test_killed_and_stopped_voters_lose_nothing_and_tell_no_old_story(tmp_
     assert campaign.tally.answered_paused > 0
 
 
-async def test_a_voter_is_replaced_while_voters_are_killed(tmp_path: Path) -> None:
-    campaign = await run(tmp_path, [REPLACE, UNSAFE], [])
+async def test_the_membership_changes_while_voters_are_killed(tmp_path: Path) -> None:
+    campaign = await run(tmp_path, [REPLACE, RETURN, UNSAFE], [])
     assert len(campaign.quorum.voters) == 3
     assert campaign.quorum.voters[-1].node_id == 6
     assert campaign.faults.strikes.overlapping > 0

@@ -46,10 +46,12 @@ async def test_acknowledged_writes_that_no_disk_holds_are_found(tmp_path: Path) 
 
 async def test_a_snapshot_without_the_membership_is_found(tmp_path: Path) -> None:
     campaign = Campaign(tmp_path, 1, mutant_command(drop_the_membership_from_snapshots))
-    # The usual error is WrongMembers. But each voter returns to the initial membership at another
-    # moment, so the quorum may also be blocked, or a voter may exit. Each of these fails the run.
+    # The usual error is WrongMembers, after all voters have restarted. But a voter that is killed
+    # earlier loses its membership earlier, so the quorum may also be blocked, or a voter may exit.
+    # Each of these fails the run.
     with pytest.raises((RuntimeError, TimeoutError)) as failure:
         await campaign.run([REPLACE], [])
+    print(failure.value)
     assert campaign.members.requests > 0, f"the run failed before any change: {failure.value}"
 
 

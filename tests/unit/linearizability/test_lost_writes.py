@@ -36,7 +36,7 @@ def test_a_compare_and_set_that_lost_its_race_is_not_lost() -> None:
 
 def test_a_schedule_shows_every_kind_and_kills_leaders_most() -> None:
     kinds = schedule(400, random.Random(1))
-    assert len(set(kinds[:7])) == 7
+    assert len(set(kinds[:8])) == 8
     assert 0.6 < kinds.count(LEADER) / 400 < 0.8
 
 

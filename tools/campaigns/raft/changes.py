@@ -164,14 +164,12 @@ class Campaign:
         for node in [one for one in members.running if one not in members.voters]:
             await members.stop(node)
         self.metadata.spread(members.addresses)
-        await members.check_agreed(2 * _SNAPSHOT_ENTRIES)
-        restarted = [*members.voters, self._chance.choice(self._cluster.plan.with_role("broker"))]
-        for act in (self._cluster.kill, self._cluster.restart):
-            for node in restarted:
-                await asyncio.to_thread(act, node.name)
-        await members.check_agreed()
+        await members.check_snapshots(_SNAPSHOT_ENTRIES)
+        broker = self._chance.choice(self._cluster.plan.with_role("broker"))
+        await asyncio.to_thread(self._cluster.kill, broker.name)
+        await asyncio.to_thread(self._cluster.restart, broker.name)
         deadline_s = time.monotonic() + _READY_S
-        for node in restarted:
+        for node in (*members.voters, broker):
             while not await asyncio.to_thread(admin_port_is_ready, node):
                 members.check_running()
                 if time.monotonic() >= deadline_s:

@@ -8,9 +8,13 @@ Most rounds kill the leader. Others kill a random voter, or all voters at once. 
 the leader, either until a new leader is elected or for longer than a leader may go without hearing
 from a majority, and then ask it for state that it cannot know.
 
-Other rounds change the membership. One kind adds a voter and removes another, and kills nodes
-during both changes. The other kind kills a voter, and requests a removal that would lose the
-majority, which must be rejected.
+Three kinds of rounds change the membership:
+
+- A replacement adds a voter and removes another, and kills nodes during both changes. In between,
+  all voters restart from snapshots that cover the addition.
+- A return removes a killed voter, which restarts without knowing that. It is then added again
+  while nodes are killed.
+- An unsafe removal would lose the majority, because a voter was killed. It must be rejected.
 
 Next, single voters are restarted with a corrupt file. Each must refuse to start with a clear
 message, stop with a clear message when the leader reveals that it lost entries, or recover with the
@@ -46,8 +50,8 @@ from tools.campaigns.raft.quorum_faults import SNAPSHOT_ENTRIES, Quorum
 from tools.figures import integer, print_result, progress
 
 LEADER, VOTER, ALL, PAUSE, BRIEF = "leader", "voter", "all", "pause", "brief pause"
-REPLACE, UNSAFE = "replacement", "unsafe removal"
-_WEIGHTS = {LEADER: 65, VOTER: 6, ALL: 7, PAUSE: 6, BRIEF: 5, REPLACE: 9, UNSAFE: 2}
+REPLACE, RETURN, UNSAFE = "replacement", "return", "unsafe removal"
+_WEIGHTS = {LEADER: 65, VOTER: 6, ALL: 7, PAUSE: 6, BRIEF: 5, REPLACE: 6, RETURN: 3, UNSAFE: 2}
 _ROUNDS_PER_GENERATION = 5
 _CLIENTS = 6
 # The process number of the client that queries a paused leader.
@@ -129,6 +133,8 @@ class Campaign:
             await self._pause(leader, self._chance.uniform(1.5, 3.0) if kind == PAUSE else 0.0)
         elif kind == REPLACE:
             await self._replace()
+        elif kind == RETURN:
+            await self._remove_and_add_again()
         elif kind == UNSAFE:
             await self._remove_unsafely()
         else:
@@ -150,13 +156,25 @@ class Campaign:
         new = await members.start_new()
         self.load.spread(members.addresses)
         await self.faults.disturb(members.add(new), new)
-        await members.check_agreed()
+        await members.check_snapshots(SNAPSHOT_ENTRIES)
+        self.tally.kills += len(members.voters)
         await self.faults.disturb(members.remove(old), old)
         await members.stop(old)
         self.quorum.voters = tuple(members.voters)
         self.load.spread(members.addresses)
-        # After this many entries, the membership is left only in the snapshots.
-        await members.check_agreed(2 * SNAPSHOT_ENTRIES)
+        await members.check_agreed()
+
+    async def _remove_and_add_again(self) -> None:
+        members = self.members
+        voter = self._chance.choice(members.voters)
+        await asyncio.to_thread(self.quorum.kill, voter.name)
+        self.tally.kills += 1
+        await members.remove(voter)
+        await members.restart(voter)
+        # The node stands for election in vain, so its term overtakes the leader's.
+        await asyncio.sleep(self._chance.uniform(1.0, 3.0))
+        await self.faults.disturb(members.add(voter), voter)
+        await members.check_agreed()
 
     async def _remove_unsafely(self) -> None:
         killed, removed = self._chance.sample(self.quorum.voters, 2)
@@ -224,7 +242,7 @@ class Campaign:
 
 def schedule(count: int, chance: random.Random) -> list[str]:
     """Return random kinds of rounds. The first rounds cover every kind once."""
-    kinds = [LEADER, REPLACE, ALL, PAUSE, BRIEF, VOTER, UNSAFE][:count]
+    kinds = [LEADER, REPLACE, ALL, PAUSE, BRIEF, VOTER, RETURN, UNSAFE][:count]
     return kinds + chance.choices([*_WEIGHTS], [*_WEIGHTS.values()], k=count - len(kinds))
 
 

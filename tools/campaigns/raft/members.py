@@ -112,8 +112,12 @@ class Members:
         return node
 
     async def _start(self, node: NodePlan) -> None:
-        await asyncio.to_thread(self.cluster.restart, node.name)
         self.running.append(node)
+        await self.restart(node)
+
+    async def restart(self, node: NodePlan) -> None:
+        """Start a node that was killed, and wait until it has read its log."""
+        await asyncio.to_thread(self.cluster.restart, node.name)
         waiting = _Waiting()
         while not await self._report(node):
             self.check_running()
@@ -228,6 +232,15 @@ class Members:
                         f"{node.name} has the voters {voters} and the learners {learners}, but "
                         f"the voters should be {expected}"
                     )
+
+    async def check_snapshots(self, snapshot_entries: int) -> None:
+        """Wait until the last change is left only in snapshots, and check that the voters still
+        have it after they were all killed. Raises WrongMembers."""
+        await self.check_agreed(2 * snapshot_entries)
+        for act in (self.cluster.kill, self.cluster.restart):
+            for voter in self.voters:
+                await asyncio.to_thread(act, voter.name)
+        await self.check_agreed()
 
     async def _reports(self, nodes: list[NodePlan]) -> list[Report | None]:
         return await asyncio.gather(*map(self._report, nodes))
