@@ -1,11 +1,4 @@
-"""One voter on PySyncObj. PySyncObj runs here without threads, sockets, files or pickles of its
-own. In this file, "the library" is PySyncObj.
-
-Two methods that unpickle data are overridden by their mangled names: ``__doApplyCommand`` for
-commands and ``__parseChangeClusterRequest`` for membership. There is no other way for a pickle to
-get in: the codec has no message that could carry one, the library's membership changes are off,
-and an entry is always smaller than those that the library would send in pickled pieces.
-"""
+"""One metadata node's part in Raft, on PySyncObj. In this file, "the library" is PySyncObj."""
 
 import math
 from collections.abc import Callable, Collection
@@ -21,14 +14,8 @@ from millstream_raft.non_voting import NonVotingPeriod, shows_loss
 from millstream_raft.pysyncobj_journal import PySyncObjJournal
 from millstream_raft.pysyncobj_members import PySyncObjMembers
 from millstream_raft.pysyncobj_messages import from_pysyncobj, to_pysyncobj
-from millstream_raft.pysyncobj_patches import (
-    INSTANCE_ATTRIBUTES,
-    UnsupportedPySyncObj,
-    VoterNode,
-    enter_environment,
-    replaced_parts,
-    syncobj,
-)
+from millstream_raft.pysyncobj_node import PySyncObjNode
+from millstream_raft.pysyncobj_patches import VoterNode, enter_environment, syncobj
 from millstream_raft.pysyncobj_snapshots import PySyncObjSnapshots
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
@@ -50,34 +37,6 @@ from millstream_raft.rules import ALL_RULES, Rule
 from millstream_raft.snapshot_file import Snapshot, SnapshotFile
 from millstream_raft.timeout_extension import TimeoutExtension
 from millstream_raft.vote import VoteFile
-
-
-class _PySyncObjTransport(syncobj.Transport):  # type: ignore[misc]
-    """Passes the library's messages to the ``RaftCore``, which sends them."""
-
-    def __init__(
-        self, node: "_PySyncObjNode", me: VoterNode, others: Collection[VoterNode]
-    ) -> None:
-        super().__init__(node, me, others)
-        self._core = node.core
-
-    def send(self, node: VoterNode, message: dict[str, Any]) -> bool:
-        return self._core.send_from_pysyncobj(node.id, message)
-
-
-class _PySyncObjNode(syncobj.SyncObj):  # type: ignore[misc]
-    """The library's node, with the methods overridden that unpickle data."""
-
-    def __init__(self, core: "RaftCore", me: VoterNode, conf: Any) -> None:
-        self.core = core
-        super().__init__(me, [], conf, transportClass=_PySyncObjTransport)
-
-    def _SyncObj__doApplyCommand(self, command: bytes) -> list[bytes] | None:
-        return self.core.apply(self.raftLastApplied + 1, command)
-
-    def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:
-        return None
-
 
 # A voter is silent once it has not responded to the leader for this long. That is about 60
 # heartbeats, and far longer than the delays on a busy machine. Elections do not depend on it.
@@ -133,10 +92,6 @@ class RaftCore:
         self._clock, self._random = clock, random
         self._filter = MessageFilter(rules)
         self._history = MembershipHistory(formatted_with or initial_membership(voter_ids))
-        # The membership that the library has, and the removed nodes that it sends the log to.
-        self._assigned: tuple[Membership, frozenset[int]] = (Membership(0, {}), frozenset())
-        # The nodes that this node removed with its last change, and the index of that change.
-        self._removed: tuple[frozenset[int], int] = (frozenset(), 0)
         self._connected: set[int] = set()
         # When each node last sent a message or connected, but not before this node's election.
         self._heard_ms: dict[int, int] = {}
@@ -145,11 +100,16 @@ class RaftCore:
         # The term in which this node resigned as the leader because it is stopping.
         self._left_term: int | None = None
         self._enter()
-        self._node = self._make_node()
-        for name in INSTANCE_ATTRIBUTES:
-            if not hasattr(self._node, name):
-                raise UnsupportedPySyncObj(f"pysyncobj lacks {name}")
-        self._members = PySyncObjMembers(self._node)
+        committed_index = 1 if snapshots.last is None else snapshots.last.index
+        self._node = PySyncObjNode(
+            node_id,
+            config,
+            PySyncObjJournal(journal, votes, committed_index),
+            PySyncObjSnapshots(snapshots, self.dump, self.restore, self.fail, config),
+            self.apply,
+            self.send_from_pysyncobj,
+        )
+        self._members = PySyncObjMembers(self._node, node_id)
         if snapshots.last is not None:
             began_ms = clock.monotonic_ms()
             self._node._SyncObj__loadDumpFile(clearJournal=False)
@@ -158,44 +118,13 @@ class RaftCore:
             self._delay_election(clock.monotonic_ms() - began_ms)
         self._follow_membership()
 
-    def _make_node(self) -> Any:
-        conf = syncobj.SyncObjConf(
-            autoTick=False,
-            appendEntriesUseBatch=False,
-            commandsWaitLeader=False,
-            dynamicMembershipChange=False,
-            useFork=False,
-            commandsQueueSize=0,
-            appendEntriesPeriod=self._config.heartbeat_interval_ms / 1000,
-            appendEntriesBatchSizeBytes=self._config.append_bytes_max,
-            raftMinTimeout=self._config.election_timeout_min_ms / 1000,
-            raftMaxTimeout=self._config.election_timeout_max_ms / 1000,
-            connectionTimeout=self._config.election_timeout_max_ms / 1000,
-            leaderFallbackTimeout=self._config.leader_fallback_ms / 1000,
-            logCompactionMinEntries=self._config.snapshot_entries,
-            logCompactionMinTime=10**9,
-        )
-        last = self._snapshots.last
-        committed_index = 1 if last is None else last.index
-        with replaced_parts(
-            lambda path: PySyncObjJournal(self._journal, self._votes, committed_index),
-            lambda *_: PySyncObjSnapshots(
-                self._snapshots, self.dump, self.restore, self.fail, self._config
-            ),
-        ):
-            return _PySyncObjNode(self, VoterNode(self.node_id), conf)
-
     # Called by the driver.
 
     def tick(self) -> None:
         """Run the work that is due: elections, heartbeats, commits, applying entries and
         snapshots."""
         self._enter()
-        may_stand = (
-            not self._non_voting.lasts(self.commit_index)
-            and self._left_term is None
-            and self.node_id in self.membership.voters
-        )
+        may_stand = self._may_stand()
         if not may_stand:
             self._node._SyncObj__raftElectionDeadline = math.inf
         if self._journal.size_bytes > self._config.snapshot_journal_bytes:
@@ -204,6 +133,14 @@ class RaftCore:
         if not may_stand:
             self._postpone_election(self._config.election_timeout_max_ms)
         self._follow_membership()
+
+    def _may_stand(self) -> bool:
+        # A snapshot raises the applied index, but the commit index follows only later.
+        return (
+            not self._non_voting.lasts(max(self.commit_index, self.applied_index))
+            and self._left_term is None
+            and self.node_id in self.membership.voters
+        )
 
     def receive(self, sender: int, envelope: Envelope) -> None:
         """Process a message from another metadata node. The sender need not be a member as far as
@@ -232,7 +169,9 @@ class RaftCore:
             self._follow_membership()
         for reply in arrival.replies:
             self._send_message(sender, reply)
-        if self.leads and shows_loss(envelope, self.term, self.peer(sender)[1]):
+        # The id of a removed node may belong to a new, empty folder by now.
+        is_follower = self.leads and sender in self.membership.members
+        if is_follower and shows_loss(envelope, self.term, self.peer(sender)[1]):
             self._send_message(sender, EntriesLost(self._journal.last_index))
 
     def connected(self, peer: int) -> None:
@@ -266,7 +205,7 @@ class RaftCore:
         self._journal.append(LogEntry(command, index, self.term))
         self._node._SyncObj__commandsWaitingCommit[index].append((self.term, _answering(done)))
         self._node._SyncObj__newAppendEntriesTime = 0
-        self._removed = (frozenset(before.members.keys() - wanted.members.keys()), index)
+        self._members.note_removal(before.members.keys() - wanted.members.keys(), index)
         self._follow_membership()
 
     def _check_change(self, before: Membership, wanted: Membership) -> None:
@@ -449,9 +388,18 @@ class RaftCore:
     def send_from_pysyncobj(self, peer: int, message: dict[str, Any]) -> bool:
         """Send a message of the library, unless it is of a kind that is not used here."""
         value = from_pysyncobj(message)
-        if self._left_term == self.term and isinstance(value, AppendEntries | InstallSnapshot):
-            return False  # it would prevent the other voters from voting
+        if isinstance(value, AppendEntries | InstallSnapshot) and not self._replicates_to(peer):
+            return False
         return value is not None and self._send_message(peer, value)
+
+    def _replicates_to(self, peer: int) -> bool:
+        if self._left_term == self.term:
+            return False  # it would prevent the other voters from voting
+        return (
+            peer in self.membership.voters
+            or self.leads_and_is_current
+            or Rule.OWN_TERM_BEFORE_LEARNERS not in self._rules
+        )
 
     def _send_message(self, peer: int, message: Message) -> bool:
         # Others may rely on the message, so everything in the log must be on this disk first.
@@ -485,24 +433,8 @@ class RaftCore:
             self._history.follow(self._journal.entries, self._snapshots.membership)
         except ValueError as error:
             self.fail(f"the log has an invalid membership: {error}")
-        latest, (before, informed_before) = self.membership, self._assigned
-        # A removed node receives its removal only once that is committed. With the longest log, it
-        # could otherwise deny its vote to every candidate without being able to stand itself.
-        removed, index = self._removed
-        informed = removed if latest.index == index <= self.commit_index else frozenset()
-        if latest is before and informed == informed_before:
-            return
-        self._assigned = (latest, informed)
-        me, now_ms = {self.node_id}, self._clock.monotonic_ms()
-        added = latest.members.keys() - before.members.keys() - me
-        self._heard_ms.update(dict.fromkeys(added, now_ms))
-        self._members.assign(
-            latest.voters.keys() - me,
-            (latest.learners.keys() | informed) - latest.voters.keys() - me,
-            added,
-            self._journal.last_index + 1,
-            now_ms / 1000,
-        )
+        for added in self._members.follow(self.membership, self._journal.last_index, self._clock):
+            self._heard_ms[added] = self._clock.monotonic_ms()
 
     def _view(self, sender: int) -> NodeView:
         seen_ms, last = self._leader_seen_ms, self._journal.entries[-1]

@@ -58,6 +58,10 @@ class Rule(Enum):
     #: Otherwise its change and an uncommitted change of an earlier leader can differ by two voters
     #: (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
     OWN_TERM_BEFORE_CHANGE = auto()
+    #: A leader replicates to learners only after it has committed an entry of its own term.
+    #: Otherwise a learner can have the newest log without being able to stand for election, and
+    #: deny its vote to a candidate whose log has an uncommitted promotion of that learner.
+    OWN_TERM_BEFORE_LEARNERS = auto()
 
 
 ALL_RULES = frozenset(Rule)

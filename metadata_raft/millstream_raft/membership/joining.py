@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from millstream_raft.directory_errors import REPLACE_DISK
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint, VoterReport
+from millstream_raft.membership.members import Membership
 
 
 class CannotJoin(Exception):
@@ -32,6 +33,7 @@ def joining_point(node_id: int, reports: Mapping[int, VoterReport]) -> RecoveryP
             f"metadata node {leader_id} runs a release that cannot change the quorum: upgrade the "
             "cluster first"
         )
+    _check_not_deposed(term, membership, reports)
     if membership.index > report.commit_index:
         raise NotRecoverable("the members of the quorum are changing")
     if node_id in membership.members:
@@ -47,3 +49,14 @@ def joining_point(node_id: int, reports: Mapping[int, VoterReport]) -> RecoveryP
         membership=membership if membership.index else None,
         initial_voter_ids=report.initial_voter_ids,
     )
+
+
+def _check_not_deposed(
+    term: int, membership: Membership, reports: Mapping[int, VoterReport]
+) -> None:
+    """Raise NotRecoverable unless a majority of the leader's voters is still in its term. The
+    reporting leader could otherwise have been deposed before the new entry was committed, and its
+    log could lack both the addition and the removal of the joining id."""
+    agreeing = [one for one in membership.voters if one in reports and reports[one].term == term]
+    if 2 * len(agreeing) <= len(membership.voters):
+        raise NotRecoverable("no majority of the voters confirms the leader")

@@ -7,6 +7,7 @@ from millstream_raft.directory import (
     RaftIdentity,
     check_directory,
     format_node,
+    format_non_voting,
     is_formatted,
     read_identity,
 )
@@ -18,8 +19,11 @@ from millstream_raft.directory_errors import (
     NotFormatted,
     PeerHasLog,
 )
+from millstream_raft.disk_recovery import RecoveryPoint
 from millstream_raft.journal import Journal
+from millstream_raft.membership.members import Membership
 from millstream_raft.raft_messages import LogEntry
+from millstream_raft.vote import VoteFile
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_cluster import stop_node
 
@@ -119,3 +123,22 @@ def test_crash_at_every_operation_leaves_a_folder_that_can_be_formatted():
                 format_node("/raft", "cluster", 1, (1, 2, 3), found)
             check_directory("/raft", "cluster", 1, found)
             assert Journal("/raft", found, stop_node).last_index == 1
+
+
+def formatted_to_join(membership: Membership) -> CrashFiles:
+    files, point = CrashFiles(), RecoveryPoint(2, 7, 20, membership=membership)
+    format_non_voting("/raft", "cluster", 5, (1,), files, point)
+    return files.after_power_loss()
+
+
+def test_folder_of_a_joining_node_has_the_membership_and_is_non_voting():
+    membership = Membership(10, {1: "a:1", 2: "b:1"}, {3: "c:1"})
+    files = formatted_to_join(membership)
+    assert read_identity("/raft", files) == RaftIdentity("cluster", 5, frozenset({1}), membership)
+    votes = VoteFile("/raft", files, stop_node)
+    assert (votes.term, votes.voted_for, votes.non_voting_until) == (7, 2, 20)
+
+
+def test_identity_with_an_invalid_membership_is_corrupt():
+    with pytest.raises(DirectoryDamaged, match="cannot be parsed"):
+        read_identity("/raft", formatted_to_join(Membership(10, {})))

@@ -164,6 +164,7 @@ def test_every_rule_of_the_filter_has_a_case():
         Rule.KEEP_TAIL_BEHIND_SNAPSHOT,  # of the journal
         Rule.ONE_CHANGE_AT_A_TIME,  # of the core
         Rule.OWN_TERM_BEFORE_CHANGE,  # of the core
+        Rule.OWN_TERM_BEFORE_LEARNERS,  # of the core
     }
     assert covered | elsewhere == ALL_RULES
 
@@ -189,3 +190,38 @@ def test_valid_message_passes_unchanged(message, view):
 
 def test_notice_of_this_term_is_dropped():
     assert arrive(TermNotice(), 5, LEADER).message is None
+
+
+STRANGER = replace(VIEW, from_member=False, next_index=0, last_entry=Position(20, 4))
+
+
+@pytest.mark.parametrize(
+    ("message", "sender_term", "view"),
+    [
+        (RequestVote(9, 19, 4), 9, STRANGER),
+        (RequestVote(9, 99, 3), 9, STRANGER),
+        (TermNotice(), 9, STRANGER),
+        (ACK, 5, STRANGER),
+        (ACK, 9, replace(STRANGER, next_index=30)),
+    ],
+)
+def test_former_member_cannot_raise_the_term_or_acknowledge(message, sender_term, view):
+    arrival = arrive(message, sender_term, view)
+    assert (arrival.message, arrival.replies) == (None, ())
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        RequestVote(9, 20, 4),
+        RequestVote(9, 3, 5),
+        AppendEntries(9, 0, Position(20, 4), ()),
+        InstallSnapshot(9, 0, part(30)),
+    ],
+)
+def test_member_that_this_node_does_not_know_yet_may_stand_and_lead(message):
+    assert arrive(message, 9, STRANGER).message == message
+
+
+def test_removed_node_may_acknowledge_its_removal():
+    assert arrive(ACK, view=replace(STRANGER, is_leader=True, next_index=30)).message == ACK

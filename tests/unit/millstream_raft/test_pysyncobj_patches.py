@@ -10,7 +10,7 @@ import millstream
 import millstream_metadata
 import millstream_raft
 import millstream_server
-from millstream_raft import pysyncobj_core, pysyncobj_messages
+from millstream_raft import pysyncobj_messages, pysyncobj_node
 from millstream_raft.pysyncobj_patches import UnsupportedPySyncObj, check_version, syncobj
 from millstream_raft.raft_codec import MalformedMessage, check_command
 from millstream_raft.raft_config import RaftConfig
@@ -99,7 +99,7 @@ def test_only_known_functions_of_pysyncobj_pickle():
         "newFunc",
     }
     assert functions_that_pickle() <= closed
-    node = pysyncobj_core._PySyncObjNode
+    node = pysyncobj_node.PySyncObjNode
     for name in ("_SyncObj__doApplyCommand", "_SyncObj__parseChangeClusterRequest"):
         assert getattr(node, name) is not getattr(syncobj.SyncObj, name)
 

@@ -6,8 +6,10 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_raft.membership.members import Membership, membership_command, membership_in
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_messages import (
+    KIND_MEMBERSHIP,
     AppendEntries,
     AppendReply,
     EntriesLost,
@@ -62,7 +64,23 @@ def entry(index=5, term=3, command=b"\0x"):
     return wire.RaftEntry(index=index, term=term, command=command)
 
 
+def with_membership(*fields):
+    return append(entries=[entry(command=membership_command(Membership(*fields)))])
+
+
+def test_membership_survives_the_wire():
+    fields = (5, {2: "b:1", 1: "[::1]:1"}, {3: "c:1"})
+    (arrived,) = decode(with_membership(*fields)).message.entries
+    assert membership_in(arrived.command) == Membership(*fields)
+
+
 HOSTILE = {
+    "membership of another index": with_membership(6, {1: "a:1"}),
+    "membership without voters": with_membership(5, {}, {1: "a:1"}),
+    "voter that is also a learner": with_membership(5, {1: "a:1"}, {1: "a:1"}),
+    "voter with the id zero": with_membership(5, {0: "a:1"}),
+    "learner with the id zero": with_membership(5, {1: "a:1"}, {0: "b:1"}),
+    "corrupt membership": append(entries=[entry(command=bytes([KIND_MEMBERSHIP, 0xFF]))]),
     "nothing": wire.RaftMessage(sender_term=3),
     "membership command": append(entries=[entry(command=b"\2pickle")]),
     "version command": append(entries=[entry(command=b"\3pickle")]),

@@ -3,6 +3,7 @@
 import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
+from millstream_raft.membership.members import Membership
 from millstream_raft.raft_messages import LogEntry, Position, SnapshotPart
 from millstream_raft.snapshot_file import (
     Snapshot,
@@ -161,3 +162,29 @@ def test_sender_continues_with_the_file_that_it_opened():
 
 def test_nothing_is_sent_without_a_snapshot():
     assert load(CrashFiles()).open_for_sending(100) is None
+
+
+def with_membership(membership: Membership) -> Snapshot:
+    made = snapshot()
+    made.membership = membership
+    return made
+
+
+def test_membership_is_stored_sent_and_replaced_with_the_snapshot():
+    membership = Membership(7, {1: "a:1", 2: "b:1"}, {3: "c:1"})
+    files = CrashFiles()
+    load(files).write(with_membership(membership))
+    assert load(files.after_power_loss()).membership == membership
+    receiver = load(CrashFiles())
+    assert receiver.install(files.content(PATH), TEN)
+    assert receiver.membership == membership
+    receiver.write(snapshot(20))
+    assert receiver.membership is None
+
+
+def test_snapshot_with_an_invalid_membership_is_neither_installed_nor_loaded():
+    files, invalid = CrashFiles(), with_membership(Membership(7, {}))
+    assert not load(files).install(encode_snapshot(invalid), TEN)
+    load(files).write(invalid)
+    with pytest.raises(DirectoryDamaged, match="cannot be parsed"):
+        load(files)
