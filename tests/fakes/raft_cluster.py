@@ -12,7 +12,7 @@ from typing import Any
 
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_storage_pb2 as storage
-from millstream_raft.directory import format_node
+from millstream_raft.directory import format_node, read_identity
 from millstream_raft.group_commit import decode_batch
 from millstream_raft.journal import FILE_NAME, Journal
 from millstream_raft.journal_format import decode_file
@@ -131,13 +131,14 @@ class LayeredNode:
             "snapshot_part_bytes": cluster.snapshot_part_bytes,
             **config,
         }
+        self.identity = read_identity("/raft", files)
         votes = VoteFile("/raft", files, stop_node)
         self.journal = Journal("/raft", files, stop_node, rules, votes.journal_mark)
         self.snapshots = SnapshotFile("/raft", files, stop_node)
         self.snapshots.check_reaches(self.journal.entries[0])
         self.core = RaftCore(
             node_id,
-            cluster.ids,
+            self.identity.voter_ids,
             journal=self.journal,
             votes=votes,
             snapshots=self.snapshots,
@@ -150,6 +151,7 @@ class LayeredNode:
             random=cluster.chance,
             fail_stop=stop_node,
             rules=rules,
+            formatted_with=self.identity.membership,
         )
         cluster.network.receivers[node_id] = self.receive
         for other in cluster.ids:

@@ -2,16 +2,22 @@
 
 Besides lost acknowledged writes, the checks verify that no voter votes twice in a term, that every
 voter recovers the state that its messages promised, and that it loads only data that was written.
+A node's membership must always be the newest one in its files.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from random import Random
 
-from millstream_raft.directory import format_node, is_formatted
+from millstream_raft.directory import format_node, format_non_voting, is_formatted
 from millstream_raft.directory_errors import RaftDirectoryError
+from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
+from millstream_raft.membership.joining import CannotJoin, joining_point
 from millstream_raft.raft_messages import Envelope, RequestVote, VoteGranted
 from tests.fakes.crash_files import Crash
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode, NodeStopped
+from tests.fakes.raft_membership import add, move, promote, remove, report_from
+from tests.fakes.raft_membership_oracle import Members, members_of, memberships_in
 from tests.fakes.traced_files import Loss, Trace, TracedFiles
 
 VOTERS = (1, 2, 3)
@@ -30,6 +36,9 @@ class Watch:
         self.states: dict[int, list[str]] = {}
         #: By voter: its term and the last entry of its log when it last sent something.
         self.promised: dict[int, tuple[int, tuple[int, int]]] = {}
+        #: The committed memberships, and by node the state in which ``format --join`` started it.
+        self.memberships = {Members(0, frozenset(VOTERS))}
+        self.joined_at: dict[int, RecoveryPoint] = {}
 
     def blame(self, violation: str) -> None:
         """Note a violation."""
@@ -53,12 +62,31 @@ class Watch:
             self.written[entry.index, entry.term] = entry.command
         if node.leads and self.leaders.setdefault(node.term, node.node_id) != node.node_id:
             self.blame(f"two leaders in term {node.term}")
+        self._check_membership(node)
+
+    def wiped(self, node: int, point: RecoveryPoint) -> None:
+        """A removed node gets a new folder, which is not bound by the promises of the old one."""
+        self.joined_at[node] = point
+        self.promised.pop(node, None)
+        self.votes = {key: vote for key, vote in self.votes.items() if key[0] != node}
+
+    def _check_membership(self, node: "CrashNode") -> None:
+        found = memberships_in(node.journal.entries)
+        self.memberships.update(one for one in found if one.at <= node.applied_index)
+        point = self.joined_at.get(node.node_id)
+        known_index = max(node.journal.entries[0].index, point.index if point else 0)
+        found += (one for one in self.memberships if one.at <= known_index)
+        if members_of(node.core.membership) != max(found, key=lambda one: one.at):
+            self.blame(f"{node.node_id} has another membership than its files")
+        if point and node.last_index < point.index and not node.core.non_voting_until:
+            self.blame(f"{node.node_id} may vote before it has caught up")
 
     def loaded(self, node: "CrashNode") -> None:
         """Compare a voter's loaded state with its earlier writes and promises."""
         for entry in node.journal.entries:
             if self.written.get((entry.index, entry.term), entry.command) != entry.command:
                 self.blame(f"{node.node_id} loaded another entry at {entry.index}")
+        self._check_membership(node)
         if node.node_id not in self.promised:
             return
         term, (index, entry_term) = self.promised[node.node_id]
@@ -212,6 +240,46 @@ class CrashWorld:
                     self._disconnect(node, other)
                     self._connect(node, other)
 
+    def remove(self, node: int) -> None:
+        """Let the leader remove a member. Like the other changes, this does nothing if a crash has
+        left the quorum in a state that does not allow it."""
+        for leader in self._leaders():
+            if node in leader.core.membership.members:
+                remove(leader, node)
+
+    def move(self, node: int) -> None:
+        """Let the leader give a member another address."""
+        for leader in self._leaders():
+            if node in leader.core.membership.members:
+                move(leader, node)
+
+    def admit(self) -> None:
+        """Let the leader add a node that is not a member, or promote a learner that may vote."""
+        for leader in self._leaders():
+            for node in self.up():
+                membership = leader.core.membership
+                if node.node_id not in membership.members:
+                    add(leader, node.node_id)
+                elif node.node_id in membership.learners and not node.core.non_voting_until:
+                    promote(leader, node.node_id)
+
+    def format_to_join(self, node: int) -> None:
+        """Replace the folder of a removed node as ``format --join`` does, and start the node."""
+        self.kill(node, Loss.NOTHING)
+        self.put()
+        barrier = f"v{self._values}"
+        is_new = barrier not in self.cluster.acks
+        self.step(3)
+        if is_new and self.cluster.acks.get(barrier):
+            with suppress(NotRecoverable, CannotJoin):
+                reports = {other.node_id: report_from(other) for other in self.up()}
+                self.watch.wiped(node, joining_point(node, reports))
+                self.down[node] = TracedFiles(self.traces[node])
+        self.start(node)
+
+    def _leaders(self) -> list[CrashNode]:
+        return [node for node in self.up() if node.leads]
+
     def settled(self) -> bool:
         """Return True if there is one leader, its log ends in its term, and all voters
         applied it."""
@@ -249,7 +317,7 @@ class CrashWorld:
         while True:
             try:
                 if not is_formatted("/raft", files):
-                    format_node("/raft", "sim", node, VOTERS, files)
+                    self._format(node, files)
                 made = CrashNode(cluster, node, files, self.watch)
             except Crash:
                 files = self._next_life(node, files, self.loss)
@@ -259,6 +327,13 @@ class CrashWorld:
                 raise
             self.watch.loaded(made)
             return made
+
+    def _format(self, node: int, files: TracedFiles) -> None:
+        point = self.watch.joined_at.get(node)
+        if point is None:
+            format_node("/raft", "sim", node, VOTERS, files)
+        else:
+            format_non_voting("/raft", "sim", node, VOTERS, files, point)
 
     def _guard(self, node: int, act: Callable[[], None]) -> None:
         try:

@@ -21,16 +21,16 @@ class Invariants:
         self._applied: dict[int, tuple[Any, int]] = {}
 
     def broken(self, up: Mapping[int, Any], down: Mapping[int, View]) -> Iterator[Broken]:
-        """Yield violations. ``up`` has the running processes, and ``down`` the other
-        nodes' disks."""
+        """Yield the violations in a quorum with fixed voters. ``up`` has the running processes, and
+        ``down`` the other nodes' disks."""
         views = {node: process.view() for node, process in up.items()}
         everybody = {**views, **down}
         for node, view in views.items():
-            yield from self._went_back(node, up[node], view)
-            yield from _counted_but_not_held(node, view, everybody)
+            yield from self.went_back(node, up[node], view)
+            yield from counted_but_not_held(node, view, everybody)
             yield from _committed_by_few(node, view, everybody)
 
-    def _went_back(self, node: int, process: Any, view: View) -> Iterator[Broken]:
+    def went_back(self, node: int, process: Any, view: View) -> Iterator[Broken]:
         """lastApplied increases monotonically while a process lives (figure 3.1)."""
         known, applied_index = self._applied.get(node, (None, 0))
         if known is process and view.applied_index < applied_index:
@@ -41,7 +41,7 @@ class Invariants:
         self._applied[node] = (process, view.applied_index)
 
 
-def _counted_but_not_held(node: int, leader: View, voters: Mapping[int, View]) -> Iterator[Broken]:
+def counted_but_not_held(node: int, leader: View, voters: Mapping[int, View]) -> Iterator[Broken]:
     """A leader counts an entry for a voter only if that voter acknowledged it in the leader's term,
     and holds it (matchIndex in figure 3.1). By the log matching property of section 3.5, the voter
     then holds all earlier entries. Once a voter is in a newer term, another leader may have

@@ -6,8 +6,16 @@ from functools import partial
 from millstream_raft.rules import ALL_RULES, Rule
 from tests.fakes.raft_cluster import SCENARIO_RULES, LayeredNode
 from tests.fakes.raft_layer_schedule import LayerSchedule
+from tests.fakes.raft_membership_schedule import MembershipSchedule, TimedMembershipSchedule
 from tests.fakes.raft_schedule import Schedule
 from tests.fakes.raft_timed_schedule import TIMES, TimedSchedule
+
+#: The rules that only a schedule with membership changes needs.
+MEMBERSHIP_RULES = frozenset(
+    (Rule.ONE_CHANGE_AT_A_TIME, Rule.OWN_TERM_BEFORE_CHANGE, Rule.OWN_TERM_BEFORE_LEARNERS)
+)
+#: The initial numbers of voters. The length has no factor in common with the other cycles of seeds.
+_INITIAL_VOTERS = (3, 1, 4, 2, 3, 5, 4)
 
 
 def voters_of(seed: int) -> int:
@@ -25,3 +33,19 @@ def layer_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) ->
     return LayerSchedule(
         seed, count, partial(LayeredNode, rules=SCENARIO_RULES.difference(dropped))
     )
+
+
+def membership_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
+    """Like ``layer_schedule``, but with membership changes. ``count`` is the initial number of
+    voters, from 1 to 5, or 0 for the seed's default."""
+    count = count or _INITIAL_VOTERS[seed % len(_INITIAL_VOTERS)]
+    if seed % 3 == 0:
+        return TimedMembershipSchedule(seed, count, rules=ALL_RULES.difference(dropped), **TIMES)
+    return MembershipSchedule(seed, count, rules=SCENARIO_RULES.difference(dropped))
+
+
+def mixed_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
+    """Return a schedule with membership changes for three of five seeds, and otherwise one with
+    fixed voters. Those need at least three voters."""
+    is_fixed = seed % 5 < 2 and count not in (1, 2)
+    return (layer_schedule if is_fixed else membership_schedule)(seed, count, dropped)

@@ -42,6 +42,7 @@ class Schedule:
         )
         self.witness = QuorumWitness({n: self.cluster[n].view() for n in self.cluster.ids})
         self.cluster.witness = self.witness
+        self.initial_voters = count
         self.power_loss = power_loss
         self.disks: dict[int, Any] = {}
         self.values = 0
@@ -299,6 +300,10 @@ class Schedule:
             happens = self.start_some
         elif self.chance.random() < NEW_LEADER_CHANCE and not any(map(self.leads_many, self.up)):
             happens = self.stand  # Without a leader, little can go wrong.
+        self.happen(happens)
+
+    def happen(self, happens: Callable[[], None]) -> None:
+        """Run and count an event."""
         self.happened[happens.__name__] += 1
         try:
             happens()
@@ -354,6 +359,10 @@ class Schedule:
                 seen.append(self.positions())
         raise Violation(ALTERNATES if alternates else "never settled", str(self.positions()))
 
+    def members(self) -> Iterable[int]:
+        """Return the nodes that must have the whole log once the schedule is healed."""
+        return self.cluster.ids
+
     def positions(self) -> list[tuple[object, ...]]:
         """Return each voter's position. If the positions repeat, there will be no more progress."""
         views = [self.cluster[node].view() for node in self.cluster.ids]
@@ -391,7 +400,7 @@ def play_out(schedule: Schedule) -> Schedule:
         raise Violation("a voter stopped", str(stopped)) from None
     finally:
         schedule.cluster.closing.close()
-    for node in schedule.cluster.ids:
+    for node in schedule.members():
         if schedule.cluster[node].log != schedule.longest:
             raise Violation("voters differ")
     return schedule

@@ -6,8 +6,13 @@ from itertools import islice
 import pytest
 
 from tests.fakes.raft_crash_world import VOTERS, CrashWorld
-from tests.fakes.traced_files import Loss
-from tools.campaigns.raft.crash import LOSSES, Tally, crash_at, play, points
+from tests.fakes.raft_membership_bugs import (
+    non_voting_too_late,
+    snapshot_with_newest_membership,
+    snapshot_without_membership,
+)
+from tests.fakes.traced_files import Loss, Operation
+from tools.campaigns.raft.crash import LOSSES, Tally, changing_members, crash_at, play, points
 
 _POINTS_PER_KIND = 2
 
@@ -61,3 +66,33 @@ def test_a_missing_sync_is_found(skipped):
             if world.broken() or world.lost():
                 return
     pytest.fail("nobody noticed")
+
+
+def places_of_the_joining_node() -> dict[Operation, tuple[int, int]]:
+    """Return the last place of each kind of operation on the node that is formatted again."""
+    (joining,) = play(CrashWorld(1), changing_members).watch.joined_at
+    known = points(1, changing_members)
+    return {kind: point for point, kind in known.items() if point[0] == joining}
+
+
+def test_a_node_that_joins_survives_a_crash_at_any_kind_of_operation():
+    tally, places = Tally(), places_of_the_joining_node()
+    for number, (kind, point) in enumerate(places.items()):
+        crash_at(tally, 1, point, kind, LOSSES[number % len(LOSSES)], changing_members)
+    assert tally.examples == {}
+    assert tally.hit.keys() == places.keys()
+    assert {"identity", "snapshot", "journal", "vote"} <= {kind.file for kind in places}
+
+
+def test_a_folder_that_becomes_non_voting_only_after_its_formatting_is_found():
+    tally, kind = Tally(), Operation("sync_directory", "/", "directory._make_folder")
+    with non_voting_too_late():
+        crash_at(tally, 1, places_of_the_joining_node()[kind], kind, Loss.NOTHING, changing_members)
+    assert any("may vote before it has caught up" in found for found in tally.violations)
+
+
+@pytest.mark.parametrize("bug", [snapshot_without_membership, snapshot_with_newest_membership])
+def test_a_wrong_membership_in_a_snapshot_is_found(bug):
+    with bug():
+        world = play(CrashWorld(1), changing_members)
+    assert any("another membership than its files" in found for found in world.broken())

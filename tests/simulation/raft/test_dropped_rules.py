@@ -5,7 +5,7 @@ happens in a schedule, or how often, takes new ones from there."""
 import pytest
 
 from millstream_raft.rules import ALL_RULES, Rule
-from tests.fakes.raft_layer import layer_schedule
+from tests.fakes.raft_layer import MEMBERSHIP_RULES, layer_schedule, membership_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_witness import Violation
 
@@ -19,6 +19,9 @@ SEEDS = {
     Rule.STAY_WITH_LEADER: 9,
     Rule.TRUNCATE_ONLY_ON_CONFLICT: 46,
     Rule.KEEP_TAIL_BEHIND_SNAPSHOT: 64,
+    Rule.ONE_CHANGE_AT_A_TIME: 4,
+    Rule.OWN_TERM_BEFORE_CHANGE: 5,
+    Rule.OWN_TERM_BEFORE_LEARNERS: 47,
 }
 
 
@@ -28,10 +31,16 @@ def test_every_rule_has_a_seed():
 
 @pytest.mark.parametrize("rule", SEEDS, ids=lambda rule: rule.name)
 def test_schedule_shows_that_a_rule_is_needed(rule):
+    make = membership_schedule if rule in MEMBERSHIP_RULES else layer_schedule
     with pytest.raises(Violation):
-        play_out(layer_schedule(SEEDS[rule], dropped={rule}))
+        play_out(make(SEEDS[rule], dropped={rule}))
 
 
-@pytest.mark.parametrize("seed", sorted(set(SEEDS.values())))
+@pytest.mark.parametrize("seed", sorted({SEEDS[rule] for rule in SEEDS.keys() - MEMBERSHIP_RULES}))
 def test_layer_survives_the_same_schedule(seed):
     assert play_out(layer_schedule(seed)).leaders
+
+
+@pytest.mark.parametrize("seed", sorted(SEEDS[rule] for rule in MEMBERSHIP_RULES))
+def test_layer_survives_the_same_membership_changes(seed):
+    assert play_out(membership_schedule(seed)).happened["changed"]

@@ -1,10 +1,11 @@
 """``make raft-crash``: simulates power loss at every file operation of the voters.
 
-A round first runs one script without a crash, to list each voter's file operations. The script
-covers formatting, elections, appends, conflicting entries, snapshots, snapshot transfers and
-restarts. The round then runs the script once per operation, with a crash during that operation. The
-ROUNDS rounds use consecutive seeds starting at SEED, and cycle through the ways in which a crash
-can affect unsynced data.
+A round first runs each of two scripts without a crash, to list each voter's file operations. One
+script covers formatting, elections, appends, conflicting entries, snapshots, snapshot transfers and
+restarts. The other covers membership changes, snapshots with a membership, and ``format --join``.
+The round then runs each script once per operation, with a crash during that operation. The ROUNDS
+rounds use consecutive seeds starting at SEED, and cycle through the ways in which a crash can
+affect unsynced data.
 """
 
 import logging
@@ -22,7 +23,8 @@ from tools.figures import integer, print_result, progress
 
 #: Most dangerous first, so that a single round exercises it.
 LOSSES = (Loss.TORN, Loss.ALL, Loss.PART, Loss.NOTHING)
-Skipped = frozenset[tuple[str, str]]
+#: Runs a cluster through a sequence of actions. A crashed voter may restart at any ``yield``.
+Script = Callable[[CrashWorld], Iterator[object]]
 
 
 @dataclass
@@ -39,8 +41,8 @@ class Tally:
     examples: dict[str, str] = field(default_factory=dict)
 
 
-def script(world: CrashWorld) -> Iterator[None]:
-    """Run a cluster through its script. A crashed voter may restart at any ``yield``."""
+def fixed_voters(world: CrashWorld) -> Iterator[None]:
+    """The script in which the membership never changes."""
     chance = world.chance
     one, two, three = chance.sample(VOTERS, 3)
     held = world.cluster.network.held
@@ -63,6 +65,27 @@ def script(world: CrashWorld) -> Iterator[None]:
     for node in (two, three, one):
         yield world.kill(node, Loss.ALL), world.step(2), world.start(node), world.step(3)
         yield world.campaign(two), world.put(), world.step()
+
+
+def changing_members(world: CrashWorld) -> Iterator[object]:
+    """The script in which a voter is removed, formatted again, and added again."""
+    one, two, three = world.chance.sample(VOTERS, 3)
+    yield world.campaign(one), world.put(), world.step(2)
+    yield world.move(two), world.step(3)
+    # A change stays uncommitted while its leader writes a snapshot, and is then overwritten.
+    yield world.isolate(one), world.remove(three), world.compact(one), world.step(2)
+    yield world.campaign(two), world.heal(), world.step(5)
+    yield world.kill(one, Loss.ALL), world.start(one), world.step(2)
+    yield world.remove(three), world.step(3)
+    yield world.put(3), world.step(3), world.compact(one), world.compact(two), world.step(2)
+    yield world.format_to_join(three), world.admit(), world.step(6)  # three gets the snapshot
+    yield world.admit(), world.put(2), world.step(3), world.compact(three), world.step(2)
+    for node in (three, two):
+        yield world.kill(node, Loss.ALL), world.start(node), world.step(2)
+    yield world.campaign(three), world.put(), world.step(3)
+
+
+SCRIPTS: tuple[Script, ...] = (fixed_voters, changing_members)
 
 
 def conflict(world: CrashWorld, one: int, two: int) -> Iterator[None]:
@@ -110,7 +133,7 @@ def come_back(world: CrashWorld) -> None:
         world.heal()
 
 
-def play(world: CrashWorld) -> CrashWorld:
+def play(world: CrashWorld, script: Script = fixed_voters) -> CrashWorld:
     """Run the whole script, and then let the cluster recover."""
     wait, back = world.fate.randrange(3), False
     try:
@@ -128,6 +151,8 @@ def play(world: CrashWorld) -> CrashWorld:
             if world.settled():
                 break
             world.campaign(VOTERS[attempt % len(VOTERS)], 20)
+            world.admit()
+            world.step(4)
             for node in VOTERS:
                 world.start(node)
     except (RaftDirectoryError, NodeStopped):
@@ -135,9 +160,9 @@ def play(world: CrashWorld) -> CrashWorld:
     return world
 
 
-def points(seed: int) -> dict[tuple[int, int], Operation]:
+def points(seed: int, script: Script = fixed_voters) -> dict[tuple[int, int], Operation]:
     """Every operation of a script without a crash, by voter and position."""
-    world = play(CrashWorld(seed))
+    world = play(CrashWorld(seed), script)
     if world.broken() or world.lost():
         raise RuntimeError(f"the script of seed {seed} fails without a crash: {world.broken()}")
     return {
@@ -153,10 +178,10 @@ def crash_at(
     point: tuple[int, int],
     operation: Operation,
     loss: Loss,
-    skipped: Skipped = frozenset(),
+    script: Script = fixed_voters,
 ) -> None:
     """Play a script with a crash in one operation."""
-    world = play(CrashWorld(seed, point, loss, skipped))
+    world = play(CrashWorld(seed, point, loss), script)
     crashes = world.traces[point[0]].crashes
     if crashes and world.traces[point[0]].operations[crashes[0]] == operation:
         tally.hit[operation] += 1
@@ -170,18 +195,19 @@ def crash_at(
     for violation in broken:
         tally.violations[violation] += 1
         tally.examples.setdefault(
-            violation, f"seed {seed}, {loss.value} lost, voter {point[0]}, {operation}"
+            violation,
+            f"{script.__name__}, seed {seed}, {loss.value} lost, voter {point[0]}, {operation}",
         )
 
 
 def play_round(
     tally: Tally, seed: int, loss: Loss, say: Callable[[int, int], None] = lambda *_: None
 ) -> None:
-    """Crash at every operation of one script."""
-    known = points(seed)
-    tally.known.update(known.values())
-    for number, (point, operation) in enumerate(known.items()):
-        crash_at(tally, seed, point, operation, loss)
+    """Crash at every operation of each script."""
+    known = [(script, *found) for script in SCRIPTS for found in points(seed, script).items()]
+    tally.known.update(operation for _, _, operation in known)
+    for number, (script, point, operation) in enumerate(known):
+        crash_at(tally, seed, point, operation, loss, script)
         say(number + 1, len(known))
 
 

@@ -5,15 +5,19 @@ Variables:
 
 - SEEDS or MINUTES: how long to run. An interrupt stops the run early and prints its result.
 - FIRST_SEED: the first seed. To continue a run, set it to that run's last seed plus one.
-- NODES: 3 or 5. By default, the seed decides.
+- NODES: the number of voters at the start, from 1 to 5. By default, the seed decides.
+- CHANGES: 1 for membership changes in every schedule, or 0 for none. By default, three of five
+  schedules have them.
 - DROP: the name of a rule in ``millstream_raft/rules.py`` to disable. ``all`` disables each rule in
   turn, until a few schedules have failed without it.
+- PLANT: the name of a bug in ``tests/fakes/raft_membership_bugs.py`` to plant, or ``all`` for each
+  bug in turn.
 - STOCK=1: runs the Raft library without Millstream's safety layer. There is no power loss in this
   mode, since the library never syncs.
 
-The exit code is 0 if the run finds what it should. A normal run must find no violation. With DROP,
-it must find a violation for each disabled rule. With STOCK, it must find each of the library's
-faults S1, S2 and S6, and also S3 if any schedule had five voters.
+The exit code is 0 if the run finds what it should. A normal run must find no violation. With DROP
+or PLANT, it must find a violation for each disabled rule or planted bug. With STOCK, it must find
+each of the library's faults S1, S2 and S6, and also S3 if any schedule had five voters.
 """
 
 import logging
@@ -22,21 +26,31 @@ import statistics
 import sys
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from itertools import count as numbers
 from typing import Any
 
 from millstream_raft.rules import Rule
-from tests.fakes.raft_layer import layer_schedule, voters_of
+from tests.fakes.raft_layer import (
+    MEMBERSHIP_RULES,
+    layer_schedule,
+    membership_schedule,
+    mixed_schedule,
+    voters_of,
+)
+from tests.fakes.raft_membership_bugs import BUGS
 from tests.fakes.raft_schedule import Schedule, play_out
 from tests.fakes.raft_stock import stock_schedule
 from tests.fakes.raft_witness import STALE_ACK, TRUNCATED, UNVERIFIED, WIPED_AT_START, Violation
 from tools.figures import integer, print_result, progress
 
 _PROGRESS_EVERY_S = 30
-# With DROP=all, move on to the next rule after this many failing schedules.
+# With DROP=all or PLANT=all, move on after this many failing schedules.
 _ENOUGH = 5
+# By the value of CHANGES.
+_SCHEDULES = {"": mixed_schedule, "0": layer_schedule, "1": membership_schedule}
 
 
 @dataclass
@@ -105,24 +119,32 @@ class Campaign:
             play_out(schedule)
         except Violation as violation:
             names = violation.name.split(" + ")
-            progress(f"seed {seed}, {len(schedule.cluster.ids)} voters: {violation}")
+            progress(f"seed {seed}, {schedule.initial_voters} voters: {violation}")
         self.all.add(names)
-        self.by_nodes[len(schedule.cluster.ids)].add(names)
+        self.by_nodes[schedule.initial_voters].add(names)
         self.events.update(schedule.happened)
         self.acknowledged += len(schedule.cluster.acknowledged())
         self.last_seed = seed
 
 
-def maker(stock: bool, nodes: int, drop: str) -> Callable[[int], Schedule]:
-    """Return a function that creates the schedule for a seed. Raises SystemExit for an unknown
-    rule."""
+def maker(stock: bool, nodes: int, drop: str, plant: str) -> Callable[[int], Schedule]:
+    """Return a function that creates the schedule for a seed. Unless CHANGES is set, a disabled
+    rule or a planted bug gets the kind of schedule that can find it."""
     if stock:
         return lambda seed: stock_schedule(seed, nodes or voters_of(seed))
-    if drop and drop not in Rule.__members__:
-        raise SystemExit(
-            f"DROP={drop}: no such rule; the choices are all, {', '.join(Rule.__members__)}"
-        )
-    return lambda seed: layer_schedule(seed, nodes, {Rule[drop]} if drop else set())
+    dropped = {Rule[drop]} if drop else set()
+    changes = os.environ.get("CHANGES", "")
+    if not changes and (drop or plant):
+        changes = "1" if plant or dropped <= MEMBERSHIP_RULES else "0"
+    return lambda seed: _SCHEDULES[changes](seed, nodes, dropped)
+
+
+def choice(name: str, choices: Collection[str]) -> str:
+    """Return a variable's value, or "" if it is not set. Raises SystemExit for an unknown value."""
+    value = os.environ.get(name, "")
+    if value and value not in choices:
+        raise SystemExit(f"{name}={value}: the choices are {', '.join(choices)}")
+    return value
 
 
 def seeds_from(first: int, seeds: int, minutes: int) -> Iterator[int]:
@@ -134,12 +156,12 @@ def seeds_from(first: int, seeds: int, minutes: int) -> Iterator[int]:
         yield seed
 
 
-def looked_for(stock: bool, drop: str, campaign: Campaign) -> bool:
+def looked_for(stock: bool, is_broken: bool, campaign: Campaign) -> bool:
     """Return whether the campaign found the violations that its mode expects."""
     if stock:
         names = {TRUNCATED, UNVERIFIED, WIPED_AT_START}
         return names | ({STALE_ACK} if 5 in campaign.by_nodes else set()) <= set(campaign.all.found)
-    return bool(campaign.all.found) == bool(drop)
+    return bool(campaign.all.found) == is_broken
 
 
 def until_enough(finds: Finds, seeds: Iterator[int]) -> Iterator[int]:
@@ -150,38 +172,46 @@ def until_enough(finds: Finds, seeds: Iterator[int]) -> Iterator[int]:
         yield seed
 
 
-def drop_each(first: int, nodes: int, seeds: int, minutes: int) -> int:
-    """Run one campaign per rule with that rule disabled, and print one combined result line."""
-    rules: dict[str, dict[str, Any]] = {}
+def break_each(variable: str, first: int, nodes: int, seeds: int, minutes: int) -> int:
+    """Run one campaign per disabled rule (``drop``) or planted bug (``plant``), and print one
+    combined result line."""
+    results: dict[str, dict[str, Any]] = {}
     begin = time.monotonic()
-    for rule in Rule:
-        campaign = Campaign(maker(False, nodes, rule.name))
-        unplayed = seeds_from(first, seeds, minutes)
-        campaign.play(until_enough(campaign.all, unplayed))
+    for name in Rule.__members__ if variable == "drop" else BUGS:
+        drop, plant = (name, "") if variable == "drop" else ("", name)
+        campaign = Campaign(maker(False, nodes, drop, plant))
+        with BUGS[plant]() if plant else nullcontext():
+            campaign.play(until_enough(campaign.all, seeds_from(first, seeds, minutes)))
         places = campaign.all.places()
-        rules[rule.name] = {
+        results[name] = {
             "found": len(places),
             "schedules": campaign.all.schedules,
             "median_seeds": median_gap(places) if places else None,
             "seeds": [first + place - 1 for place in places],
             "violations": campaign.all.result()["violations"],
         }
-        progress(f"{rule.name}: {rules[rule.name]}")
+        progress(f"{name}: {results[name]}")
     seconds = round(time.monotonic() - begin, 1)
-    print_result({"drop": "all", "first_seed": first, "rules": rules, "seconds": seconds})
-    return 0 if all(finds["found"] for finds in rules.values()) else 1
+    listed = "rules" if variable == "drop" else "bugs"
+    print_result({variable: "all", "first_seed": first, listed: results, "seconds": seconds})
+    return 0 if all(finds["found"] for finds in results.values()) else 1
 
 
 def main() -> int:
-    first, nodes = integer("FIRST_SEED", 1), integer("NODES", 0)
-    stock, drop = bool(integer("STOCK", 0)), os.environ.get("DROP", "")
+    first, stock = integer("FIRST_SEED", 1), bool(integer("STOCK", 0))
+    has_fixed_voters = stock or choice("CHANGES", ["0", "1"]) == "0"
+    nodes = int(choice("NODES", list("345" if has_fixed_voters else "12345")) or 0)
+    drop, plant = choice("DROP", ["all", *Rule.__members__]), choice("PLANT", ["all", *BUGS])
+    if sum(map(bool, (stock, drop, plant))) > 1:
+        raise SystemExit("set only one of STOCK, DROP and PLANT")
     logging.disable(logging.CRITICAL)  # The Raft library would log every injected fault.
     seeds, minutes = integer("SEEDS", 300), integer("MINUTES", 0)
-    if drop == "all":
-        return drop_each(first, nodes, seeds, minutes)
-    campaign = Campaign(maker(stock, nodes, drop))
+    if "all" in (drop, plant):
+        return break_each("drop" if drop else "plant", first, nodes, seeds, minutes)
+    campaign = Campaign(maker(stock, nodes, drop, plant))
     begin = time.monotonic()
-    campaign.play(seeds_from(first, seeds, minutes))
+    with BUGS[plant]() if plant else nullcontext():
+        campaign.play(seeds_from(first, seeds, minutes))
     seconds = time.monotonic() - begin
     print_result(
         {
@@ -190,6 +220,8 @@ def main() -> int:
             "last_seed": campaign.last_seed,
             "stock": stock,
             "drop": drop,
+            "plant": plant,
+            "membership_changes": campaign.events["changed"],
             "acknowledged": campaign.acknowledged,
             "by_nodes": {str(size): it.result() for size, it in sorted(campaign.by_nodes.items())},
             "events": sum(campaign.events.values()),
@@ -198,7 +230,7 @@ def main() -> int:
             "hours": round(seconds / 3600, 3),
         }
     )
-    return 0 if campaign.acknowledged and looked_for(stock, drop, campaign) else 1
+    return 0 if campaign.acknowledged and looked_for(stock, bool(drop or plant), campaign) else 1
 
 
 if __name__ == "__main__":
