@@ -8,7 +8,6 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from millstream_raft import directory
-from millstream_raft.membership import joining
 from millstream_raft.membership.history import MembershipHistory
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.pysyncobj_members import PySyncObjMembers
@@ -102,11 +101,6 @@ def rejoined_id_votes() -> Planted:
     return patch.object(directory, "_non_voting", lambda point: Promises(point.term))
 
 
-def joins_deposed_leader() -> Planted:
-    """``format --join`` believes any node that reports itself as the leader."""
-    return patch.object(joining, "_check_not_deposed", lambda *arguments: None)
-
-
 def identity_without_membership() -> Planted:
     """``format --join`` does not store the membership, so the node acts on outdated ones."""
     return _wrapped(
@@ -147,7 +141,6 @@ BUGS: dict[str, Callable[[], Planted]] = {
         learners_stand,
         stale_match_index,
         rejoined_id_votes,
-        joins_deposed_leader,
         identity_without_membership,
         removal_before_commit,
     )

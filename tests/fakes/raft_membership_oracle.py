@@ -113,6 +113,8 @@ class MembershipOracle:
 
     def formatted(self, node: int, term: int, commit_index: int) -> None:
         """A node that is down has a new folder for joining. The arguments are the leader's."""
+        if node in self.memberships[-1].ids:
+            raise Violation("a member was formatted for joining", f"node {node}")
         self._wiped[node].append(self.views[node])
         self.views[node] = View(term, False, [FIRST_ENTRY], 1, 1, {}, {})
         self._formatted[node] = self._committed_at(commit_index)

@@ -57,7 +57,8 @@ class MembershipSchedule(LayerSchedule):
         #: How often a leader is cut off right after a change or its election. Uncommitted
         #: changes, and terms without a committed entry, are where the known flaws are.
         self.interrupting = self.chance.choice((0.1, 0.3, 0.6))
-        #: Nodes that stay disconnected for long, so that they miss several changes.
+        #: Nodes that stay disconnected for long, so that they miss several changes. A leader among
+        #: them receives no requests for changes, so its membership stays committed but outdated.
         self.away: set[int] = set()
         for event, weight in (
             (self.recover, 2),
@@ -198,7 +199,7 @@ class MembershipSchedule(LayerSchedule):
 
     def change(self, change: Change, leader: LayeredNode, candidates: Collection[int]) -> bool:
         """Ask a leader to make a change to one of the candidates. Return True if it does."""
-        if not candidates:
+        if not candidates or leader.node_id in self.away:
             return False
         node = self.chance.choice(sorted(candidates))
         if not change(leader, node):
@@ -216,6 +217,8 @@ class MembershipSchedule(LayerSchedule):
             self.commit_pending()
             if change is remove and self.chance.random() < 0.5:
                 self.wipe(node)
+            elif change is add and any(map(self.leads, self.away)):
+                self.wipe(node)  # A mistake that the deposed leader cannot notice.
         return True
 
     def commit_pending(self) -> None:
@@ -333,8 +336,9 @@ class MembershipSchedule(LayerSchedule):
 
     def undisturbed(self) -> Iterable[None]:
         """Run the nodes, and yield every few steps. Elections are triggered explicitly here, so the
-        next node stands whenever nothing changes any more."""
-        for node in self.up * 4:
+        next node stands whenever nothing changes any more. It stands twice, because a node with an
+        outdated membership may have entered the same term without asking it for a vote."""
+        for node in sorted(self.up * 2) * 2:
             seen = []
             while (positions := self.positions()) not in seen:
                 seen.append(positions)

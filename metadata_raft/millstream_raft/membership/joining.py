@@ -33,7 +33,6 @@ def joining_point(node_id: int, reports: Mapping[int, VoterReport]) -> RecoveryP
             f"metadata node {leader_id} runs a release that cannot change the quorum: upgrade the "
             "cluster first"
         )
-    _check_not_deposed(term, membership, reports)
     if membership.index > report.commit_index:
         raise NotRecoverable("the members of the quorum are changing")
     if node_id in membership.members:
@@ -42,6 +41,7 @@ def joining_point(node_id: int, reports: Mapping[int, VoterReport]) -> RecoveryP
             f"member lost its disk, remove it with 'millstream metadata quorum remove {node_id}' "
             f"first, or {REPLACE_DISK}"
         )
+    _check_not_deposed(term, membership, reports)
     return RecoveryPoint(
         leader_id,
         term,

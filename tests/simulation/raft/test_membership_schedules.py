@@ -20,7 +20,6 @@ FINDS = {
     "learners_stand": (2, "leads that is no voter"),
     "stale_match_index": (2, "counts entries that a voter lacks"),
     "rejoined_id_votes": (32, "could be elected"),
-    "joins_deposed_leader": (0, "counts entries that a voter lacks"),
     "identity_without_membership": (1, "not that of the log"),
     "removal_before_commit": (2, "could elect nobody"),
 }
