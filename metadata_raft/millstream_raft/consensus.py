@@ -133,6 +133,8 @@ class ConsensusStatus(Struct, frozen=True):
     unseen: frozenset[int] = frozenset()
     #: The other learners by node id.
     learners: Mapping[int, VoterStatus] = {}
+    #: False before this node is added to the quorum, and after it has been removed.
+    is_member: bool = True
 
 
 LeadershipCallback = Callable[[bool, int], None]

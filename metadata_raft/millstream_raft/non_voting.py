@@ -6,9 +6,11 @@ elect a leader that lacks committed entries; ``disk_recovery`` explains why this
 During this period it still acknowledges the entries that it stores.
 """
 
+from millstream_raft.consensus import ConsensusStatus
 from millstream_raft.directory_errors import REPLACE_DISK
 from millstream_raft.interfaces import FailStop
-from millstream_raft.raft_messages import AppendReply, Envelope
+from millstream_raft.membership.members import Membership
+from millstream_raft.raft_messages import FIRST_ENTRY, AppendReply, Envelope
 from millstream_raft.vote import VoteFile
 
 
@@ -24,6 +26,19 @@ def shows_loss(envelope: Envelope, term: int, match_index: int) -> bool:
         and envelope.sender_term == term
         and reply.next_index <= match_index
     )
+
+
+def was_formatted_again(own: Membership, status: ConsensusStatus, peer_index: int) -> bool:
+    """True if this node acts as an initial voter, but its folder cannot be trusted to be that
+    voter's, because another node has the later membership ``peer_index``.
+
+    This happens if ``format`` runs on an empty disk with outdated settings, and reaches no voter.
+    An only voter writes the first change itself, so its log must have it. Any other initial voter
+    may lag behind, but with an empty log it cannot be told from a voter that lost its disk.
+    """
+    if own.index or not peer_index or status.node_id not in own.voters or status.non_voting_until:
+        return False
+    return len(own.voters) == 1 or status.last_index == FIRST_ENTRY.index
 
 
 class NonVotingPeriod:

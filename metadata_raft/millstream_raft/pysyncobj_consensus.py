@@ -30,7 +30,7 @@ from millstream_raft.consensus import (
     StateMachine,
 )
 from millstream_raft.directory import check_directory
-from millstream_raft.directory_errors import ForeignDirectory, RaftDirectoryError
+from millstream_raft.directory_errors import REPLACE_DISK, ForeignDirectory, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.group_commit import Proposal, ProposalQueue
 from millstream_raft.interfaces import Clock, FailStop, Files, Random
@@ -38,6 +38,7 @@ from millstream_raft.journal import Journal
 from millstream_raft.links import Links
 from millstream_raft.membership.addresses import AddressBook, Route
 from millstream_raft.membership.members import Membership, initial_membership
+from millstream_raft.non_voting import was_formatted_again
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_driver import (
@@ -271,6 +272,13 @@ class PySyncObjConsensus:
                 f"{sorted(initial)}, and node {hello.from_node_id} to one with "
                 f"{list(hello.initial_voter_ids)}. A node that is added later needs 'millstream "
                 "format --join'",
+            )
+        if was_formatted_again(self.membership, self.status(), hello.membership_index):
+            self._fail_stop(
+                f"node {self._node_id} was formatted for a new cluster, but node "
+                f"{hello.from_node_id} shows that this cluster's quorum has already been changed. "
+                "Move the data folder away, name a current voter in controller.quorum.voters, and "
+                f"{REPLACE_DISK}"
             )
         if not hello.address and hello.from_node_id not in self.membership.members:
             raise ServiceError(

@@ -229,6 +229,7 @@ class RaftDriver:
             non_voting_until=self._core.non_voting_until,
             unseen=self._core.unseen,
             learners=learners,
+            is_member=core.node_id in core.membership.members,
         )
 
     def close(self) -> list[Outcome]:

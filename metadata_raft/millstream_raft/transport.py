@@ -353,8 +353,8 @@ class RaftServicer:
             )
         if hello.from_node_id in (0, self._node_id):
             raise ServiceError(Reason.PERMISSION_DENIED, "the caller is not another node")
-        self._receiver.check_caller(hello)
         peer.check_is_node(hello.from_node_id)
+        self._receiver.check_caller(hello)
         self.versions[hello.from_node_id] = hello.version
         return hello.from_node_id
 

@@ -92,9 +92,10 @@ class Quorum:
     def active(self) -> int | None:
         return next((key for key, app in self.apps.items() if app.controller.is_active), None)
 
-    def view(self, node_id: int = 50) -> ClusterView:
+    def view(self, node_id: int = 50, beside: int = 0) -> ClusterView:
+        """The view of a broker, which shares the process of the metadata node ``beside``."""
         return ClusterView(
-            identity(node_id, 1, {"broker"}, b"v" * 16),
+            identity(beside or node_id, self._ports.get(beside, 1), {"broker"}, b"v" * 16),
             self.voters,
             clock=SystemClock(),
             random=random.Random(node_id),

@@ -47,7 +47,10 @@ class ControllerClient:
         config: ClusterConfig,
         clock: Clock,
         random: random.Random,
+        on_newer_voters: Callable[[str], None] = lambda address: None,
     ) -> None:
+        """``on_newer_voters`` receives the address of a node that knows of a later membership."""
+        self._on_newer_voters = on_newer_voters
         self._channels = channels
         self._config = config
         self._clock = clock
@@ -70,6 +73,8 @@ class ControllerClient:
     def failed(self, address: str, error: ServiceError) -> None:
         """Handle a failed call to this address: follow the hint in the error, or try the next
         node."""
+        if int(error.metadata.get("membership_index", 0)) > self._channels.membership_index:
+            self._on_newer_voters(address)
         hint = error.metadata.get("leader_address")
         if hint is not None and hint != address and self._channels.is_known(hint):
             self._leader = hint

@@ -17,6 +17,10 @@ _REGISTERED_ROLES = ("broker", "coordinator")
 _EXAMPLES_MAX = 3
 
 
+#: A part of the finding about brokers on one host.
+SHARE_A_HOST = "share a host"
+
+
 class Severity(IntEnum):
     """The severities of Nagios, with its exit codes."""
 
@@ -210,7 +214,7 @@ def _check_hosts(brokers: Sequence[NodeFacts]) -> list[str]:
     for broker in brokers:
         by_host.setdefault(broker.host, []).append(broker)
     return [
-        f"brokers {_listed(sorted(one.node_id for one in there))} share the host {host}, which can "
+        f"brokers {_listed(sorted(one.node_id for one in there))} {SHARE_A_HOST}, which can "
         "therefore hold several replicas of a partition: give them the same broker.rack"
         for host, there in sorted(by_host.items())
         if len(there) > 1 and _is_remote(host) and not all(one.rack for one in there)

@@ -74,6 +74,12 @@ class ImageFollower:
             self._next_address = self._random.choice(others)
         self._call.cancel()
 
+    def learn_voters_from(self, address: str) -> None:
+        """Follow the node at this address, which knows of a later membership. The followed node may
+        have missed its own removal, and would then never send that membership."""
+        if address != self._following:
+            self.switch_to(address)
+
     async def run(self) -> None:
         """Follow until cancelled."""
         backoff = Backoff(

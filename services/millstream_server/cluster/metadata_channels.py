@@ -37,6 +37,11 @@ class MetadataChannels:
         return self._known.voters
 
     @property
+    def membership_index(self) -> int:
+        """The index of the membership that ``voters`` comes from."""
+        return self._known.index
+
+    @property
     def addresses(self) -> list[str]:
         """The addresses to try: those of the voters, and until the first contact also the
         configured ones."""

@@ -253,6 +253,12 @@ class MetadataServicer:
         self, request: public.AlterQuorumRequest, caller: Caller
     ) -> public.AlterQuorumResponse:
         """Add, remove or move a member of the metadata quorum."""
+        if caller.listener.name and request.address:
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
+                "the controller connects to the address of a new or moved voter, so this request "
+                "is accepted only on the listener that the nodes use",
+            )
         self._check_in_touch()
         forwarded = pb.AlterQuorumRequest(change=request)
         return (await self._plane.alter_quorum(forwarded, self._left_ms(caller), caller)).result

@@ -59,9 +59,11 @@ class ClusterView:
         self._clock = clock
         self._channels = MetadataChannels(bootstrap, dial, stored_voters, store_voters)
         self._followed = FollowedImage(config.version_waiters_max)
-        self._client = ControllerClient(self._channels, config, clock, random)
-        self._requests = RequestSessions(self._client, config.request_sessions_max)
         self._follower = ImageFollower(self._followed, self._channels, identity, config, random)
+        self._client = ControllerClient(
+            self._channels, config, clock, random, self._follower.learn_voters_from
+        )
+        self._requests = RequestSessions(self._client, config.request_sessions_max)
         self._session: NodeSessionClient | None = None
         if registration is not None:
             self._session = NodeSessionClient(

@@ -104,6 +104,8 @@ class Controller:
         # A leader that is not active yet cannot help the caller any better than other nodes.
         if address and leader_id != self._consensus.node_id:
             metadata = {"leader_id": str(leader_id), "leader_address": address}
+            if index := self._consensus.committed_membership.index:
+                metadata["membership_index"] = str(index)
         return ServiceError(
             Reason.NOT_CONTROLLER,
             f"node {self._identity.node_id} is not the active controller",

@@ -99,8 +99,11 @@ class _QuorumCollector(Collector):
         return ()
 
     def collect(self) -> Iterable[Metric]:
-        """The current values."""
+        """The current values. A node outside the quorum reports none, because its Raft log would
+        look like that of a voter that lags."""
         status = self._status()
+        if not status.is_member:
+            return
         for name, text, value in (
             ("term", "Raft term.", status.term),
             ("commit_index", "Highest index known to be committed.", status.commit_index),

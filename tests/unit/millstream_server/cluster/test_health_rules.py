@@ -113,4 +113,4 @@ def test_replicas_in_one_rack_get_a_warning_only_if_they_could_be_spread():
 )
 def test_brokers_that_share_a_real_host_need_racks(host, racks, warns):
     starts = [text.partition(",")[0] for text in texts(layout(racks, host=host))]
-    assert starts == ([f"brokers 1 and 2 share the host {host}"] if warns else [])
+    assert starts == (["brokers 1 and 2 share a host"] if warns else [])

@@ -1,13 +1,17 @@
 """Changes of the quorum that must be refused or that cannot finish."""
 
+import asyncio
+
 import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_raft.directory_errors import ForeignDirectory
 from tests.fakes.metadata_quorum import Quorum
+from tests.fakes.raft_cluster import NodeStopped, stop_node
 from tests.fakes.waiting import until
 
 ADD, REMOVE, MOVE = public.QUORUM_CHANGE_ADD, public.QUORUM_CHANGE_REMOVE, public.QUORUM_CHANGE_MOVE
@@ -111,3 +115,50 @@ async def test_an_initial_voter_does_not_start_without_the_addresses_of_the_othe
     with pytest.raises(ForeignDirectory, match=r"controller\.quorum\.voters lacks \[3\]"):
         await three.start(1)
     await three.stop(1)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+async def test_an_initial_voter_that_was_formatted_again_after_a_change_stops(tmp_path, size):
+    formatted_again = Quorum(tmp_path, size)
+    await formatted_again.start(1)
+    consensus = formatted_again.apps[1].consensus
+    consensus._fail_stop = stop_node
+    initial = range(1, size + 1)
+    hello = wire.RaftHello(from_node_id=4, initial_voter_ids=initial, address="127.0.0.1:1")
+    consensus.check_caller(hello)
+    hello.membership_index = 30
+    with pytest.raises(NodeStopped, match="--replace-lost-disk"):
+        consensus.check_caller(hello)
+    await formatted_again.stop(1)
+
+
+async def test_a_node_that_follows_a_voter_that_missed_its_removal_learns_the_voters(tmp_path):
+    three = Quorum(tmp_path, 3)
+    address = three.prepare(4)
+    await asyncio.gather(*map(three.start, (1, 2, 3, 4)))
+    # This view prefers node 3, as the view of that node's own process does.
+    operator, late = three.view(), three.view(beside=3)
+
+    async def alter(change, node_id, address=""):
+        request = public.AlterQuorumRequest(change=change, node_id=node_id, address=address)
+        response = await operator.alter_quorum(pb.AlterQuorumRequest(change=request), 60_000, None)
+        return response.result
+
+    try:
+        await operator.start()
+        await until(lambda: three.apps[3].controller.image.metadata_version == LATEST_VERSION)
+        await three.stop(3)
+        await add(alter, 4, address)
+        await alter(REMOVE, 3)
+        await alter(REMOVE, 1)
+        while (leader := three.active()) != 4:
+            if leader is not None:
+                three.apps[leader].consensus.step_down()
+            await asyncio.sleep(0.2)
+        await three.start(3)
+        await late.start()
+        await late.wait_registered(timeout_ms=60_000)
+        await until(lambda: late.voters.keys() == {2, 4})
+    finally:
+        await asyncio.gather(operator.stop(), late.stop())
+        await asyncio.gather(*map(three.stop, list(three.apps)))
