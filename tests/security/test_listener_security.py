@@ -7,6 +7,7 @@ from contextlib import closing
 import grpc
 import pytest
 
+from millstream import Admin, PermissionDeniedError
 from millstream.testing import Cluster
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -243,3 +244,12 @@ def test_a_node_does_not_start_with_an_unusable_certificate_of_a_listener(tmp_pa
     own = {OWN + name: value for name, value in authority.node_keys(certificate, key).items()}
     with pytest.raises(NodeStartError, match=f"the listener EXTERNAL: .*{words}"):
         Cluster(config=TWO | own)
+
+
+def test_a_client_of_a_named_listener_cannot_make_the_controller_connect_to_an_address():
+    with (
+        Cluster(config=TWO) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers_of("EXTERNAL")) as admin,
+        pytest.raises(PermissionDeniedError, match="only on the listener that the nodes use"),
+    ):
+        admin.add_voter(9, cluster.bootstrap_servers)

@@ -1,10 +1,17 @@
 """``millstream health``: one line and an exit code, in the format of Nagios plug-ins."""
 
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.health_assessment import Assessment, assess, unreachable
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cluster.health_rules import Finding, Severity
+from millstream_server.cluster.health_rules import SHARE_A_HOST, Finding, Severity
+
+if TYPE_CHECKING:
+    from millstream import Admin
 
 
 def health(invocation: Invocation) -> None:
@@ -56,8 +63,22 @@ def assess_cluster(invocation: Invocation) -> Assessment:
                 disks = gateway.disk_problems(admin)
             except MillstreamError:
                 disks = {}  # a broker is down, which another finding reports
+            return _with_confirmed_hosts(assess(cluster, topics, quorum, disks), admin)
     except PermissionDeniedError:
         raise
     except MillstreamError as error:
         return unreachable(sentence_of(error, invocation.bootstrap_servers))
-    return assess(cluster, topics, quorum, disks)
+
+
+def _with_confirmed_hosts(assessment: Assessment, admin: "Admin") -> Assessment:
+    """Drop the findings about shared hosts that the brokers do not report themselves. Through a
+    named listener, brokers on different machines may have the same host."""
+    from millstream import MillstreamError
+
+    shared = {one.text for one in assessment.findings if SHARE_A_HOST in one.text}
+    if shared:
+        with suppress(MillstreamError):  # brokers of 0.2.0 have neither the call nor such listeners
+            shared -= {one.text for one in admin.describe_health().findings}
+            kept = tuple(one for one in assessment.findings if one.text not in shared)
+            return replace(assessment, findings=kept)
+    return assessment
