@@ -17,6 +17,8 @@ import time
 from pathlib import Path
 from typing import Any
 
+from millstream import Admin
+from millstream_server.local_cluster import ReservedPorts
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_security import store_security
@@ -58,17 +60,36 @@ def until_compacted(logs: Path) -> None:
     time.sleep(1)
 
 
+def store_membership(address: str) -> None:
+    """Write a membership of the quorum into the Raft log."""
+    with Admin(bootstrap_servers=address) as admin:
+        admin.move_voter(1, address)
+
+
 def keep(name: str, working: Path) -> None:
     """Save a snapshot of this tree's stored data and public surface under a new name."""
-    node = EmbeddedNode(working, log_retention_ms=-1, log_cleaner_backoff_ms=200)
+    ports = ReservedPorts()
+    port = ports.take()
+    node = EmbeddedNode(
+        working,
+        port=port,
+        listeners=f"127.0.0.1:{port},EXTERNAL://127.0.0.1:0",
+        log_retention_ms=-1,
+        log_cleaner_backoff_ms=200,
+        raft_snapshot_entries=40,
+    )
     node.start()
     try:
+        # The first membership reaches a snapshot, and the second stays in the journal.
+        store_membership(node.address)
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         store_security(node.address, stored)
         until_compacted(working / "data" / "log")
+        store_membership(node.address)
     finally:
         stopped = node.stop()
+        ports.close()
     if not stopped:
         raise RuntimeError(f"the node did not stop: see {node.log_path}")
     folder = RELEASED / name

@@ -128,6 +128,9 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             if row[1] >= commits.get((topic, row[0]), 0)
         ]
         assert read_rest(node.address, stored) == left
+        with Admin(bootstrap_servers=node.address) as admin:
+            voters = {one.node_id: one.address for one in admin.describe_quorum().nodes}
+        assert voters == {1: node.address}
         if security := stored.get("security"):
             check_security(node.address, security)
         if classic := stored.get("classic"):
