@@ -8,6 +8,7 @@ import pytest
 
 import millstream
 from millstream import (
+    Admin,
     ConsumerRecord,
     OffsetAndMetadata,
     OffsetAndTimestamp,
