@@ -70,7 +70,7 @@ fmt: setup ## Format the code and apply the linter's automatic fixes
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
 .PHONY: check
-check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, console, manifests, dashboards, tidy
+check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, console, manifests, chart, dashboards, tidy
 	@tools/checks/run $(BIN)
 
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
@@ -105,7 +105,7 @@ migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and c
 	@$(BIN)/python -m tools.migration
 
 .PHONY: ecosystem
-ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a node: ONLY
+ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a cluster: ONLY PROGRAMS KARAPACE
 	@$(BIN)/python -m tools.ecosystem
 
 .PHONY: test-unit
