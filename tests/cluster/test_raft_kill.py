@@ -33,9 +33,13 @@ async def test_killed_and_stopped_voters_lose_nothing_and_tell_no_old_story(tmp_
 
 
 async def test_the_membership_changes_while_voters_are_killed(tmp_path: Path) -> None:
-    campaign = await run(tmp_path, [REPLACE, RETURN, UNSAFE], [])
-    assert len(campaign.quorum.voters) == 3
-    assert campaign.quorum.voters[-1].node_id == 6
+    campaign = Campaign(tmp_path, seed=1)
+    await campaign.run([REPLACE, RETURN, UNSAFE], [])
+    assert campaign.tally.broken == []
+    assert campaign.record.acknowledged > 100
+    voters = {voter.node_id for voter in campaign.members.voters}
+    assert len(voters) == 3
+    assert 6 in voters
     assert campaign.faults.strikes.overlapping > 0
 
 

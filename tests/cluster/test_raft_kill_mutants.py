@@ -51,7 +51,6 @@ async def test_a_snapshot_without_the_membership_is_found(tmp_path: Path) -> Non
     # Each of these fails the run.
     with pytest.raises((RuntimeError, TimeoutError)) as failure:
         await campaign.run([REPLACE], [])
-    print(failure.value)
     assert campaign.members.requests > 0, f"the run failed before any change: {failure.value}"
 
 

@@ -64,7 +64,7 @@ class Strikes:
     before_request: int = 0
     # Faults that took effect after the request was sent, and before it was acknowledged.
     mid_change: int = 0
-    # The part of ``mid_change`` that was triggered by an uncommitted membership entry.
+    # The part of ``mid_change`` for which the leader had just reported an uncommitted membership.
     at_uncommitted_entry: int = 0
     # Faults that took effect only after the change was acknowledged.
     too_late: int = 0

@@ -105,7 +105,7 @@ class Campaign:
         try:
             await self.load.begin([self.quorum.broker_address], self.members.addresses, _CLIENTS)
             for number, kind in enumerate(rounds, 1):
-                if number % _ROUNDS_PER_GENERATION == 0:
+                if number % _ROUNDS_PER_GENERATION == 0 or kind in (REPLACE, RETURN):
                     await self.load.open_generation()
                 await self._round(kind)
                 gap = f"no write for {self.tally.gaps_ms[kind][-1]:.0f} ms"
@@ -168,9 +168,13 @@ class Campaign:
         members = self.members
         voter = self._chance.choice(members.voters)
         await asyncio.to_thread(self.quorum.kill, voter.name)
-        self.tally.kills += 1
         await members.remove(voter)
-        await members.restart(voter)
+        # Only the leader that removed the node would send it the removal.
+        leader, _ = await members.leader()
+        await asyncio.to_thread(self.quorum.kill, leader.name)
+        self.tally.kills += 2
+        await asyncio.gather(members.restart(leader), members.restart(voter))
+        await self.load.until_probed(time.monotonic())
         # The node stands for election in vain, so its term overtakes the leader's.
         await asyncio.sleep(self._chance.uniform(1.0, 3.0))
         await self.faults.disturb(members.add(voter), voter)
