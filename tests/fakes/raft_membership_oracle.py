@@ -93,7 +93,9 @@ class MembershipOracle:
         """A node ticked (no envelope) or received a message."""
         before, self.views[node] = self.views[node], after
         self._stepped.add(node)
-        if after.leads:
+        # A leader that crashes while it stores a newer term has not changed its role yet. If it
+        # kept the role without a crash, its next step would show that.
+        if after.leads and not (before.leads and after.term > before.term):
             self._check_leader(node, before, after)
         self._note_commit(node, before, after)
         message = envelope and envelope.message
