@@ -131,8 +131,10 @@ class LinkProxies:
             return await asyncio.start_server(accepted, LOOPBACK, front_port)
 
         self._doors[node] = listen
-        if self._watching is None:
-            self._watching = asyncio.run_coroutine_threadsafe(self._watch(), self._loop)
+
+    def start(self) -> None:
+        """Let the proxies follow their nodes, including those that are added later."""
+        self._watching = asyncio.run_coroutine_threadsafe(self._watch(), self._loop)
 
     def set_rules(self, rules: Mapping[Link, LinkRule]) -> None:
         """Change the rules of some directed links."""

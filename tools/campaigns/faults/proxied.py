@@ -65,6 +65,7 @@ class ProxiedCluster:
         return [node.name for node in self.cluster.plan.nodes]
 
     def __enter__(self) -> "ProxiedCluster":
+        self.links.start()
         self.cluster.start()
         return self
 
