@@ -10,7 +10,6 @@ import typer
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_topic
-from millstream_server.runtime.system.platform import path_of
 from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 Topics = Annotated[
@@ -51,7 +50,9 @@ def topics_of(argument: str) -> list[str]:
 def query_of(words: Sequence[str] | None) -> str:
     """Join the words of the query. Raises UsageError if the shell has taken a comparison such as
     ``level>=error`` for a redirection, which would silently change the query."""
-    with suppress(OSError):
+    with suppress(ImportError, OSError):  # the module does not load on Windows
+        from millstream_server.runtime.system.platform import path_of
+
         name = os.path.basename(path_of(1))
         if words and name.startswith("="):
             raise UsageError(

@@ -10,7 +10,6 @@ from millstream_server.cli.invocation.failures import EXIT_OK, Finished
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.records.record_columns import RecordColumns
 from millstream_server.cli.records.record_format import JsonFormat, RecordFormat
-from millstream_server.runtime.system.platform import grow_pipe
 
 # The usual size of a large batch. A pipe has 64 KiB by default, and over 256 KiB does not help.
 _PIPE_BYTES = 256 * 1024
@@ -19,7 +18,9 @@ _PIPE_BYTES = 256 * 1024
 def enlarge_pipe(stream: TextIO) -> None:
     """Let a pipe hold a whole batch, so that its writer and reader seldom wait for each other.
     Nothing changes if the stream is not a pipe, or if the system's limits forbid it."""
-    with suppress(OSError):
+    with suppress(ImportError, OSError):  # the module does not load on Windows
+        from millstream_server.runtime.system.platform import grow_pipe
+
         grow_pipe(stream.fileno(), _PIPE_BYTES)
 
 

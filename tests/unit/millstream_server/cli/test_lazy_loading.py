@@ -117,3 +117,11 @@ def test_a_search_worker_does_not_import_msgspec():
     code = "import sys, millstream_server.broker.search.scanning.worker; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert "msgspec" not in modules
+
+
+def test_the_commands_of_clients_load_without_the_modules_that_windows_lacks():
+    commands = ("produce", "consume", "topic", "group", "cluster", "quorum", "search", "tail")
+    program = "import sys; sys.modules['fcntl'] = sys.modules['resource'] = None; import "
+    subprocess.run(
+        [sys.executable, "-c", program + ", ".join(_COMMANDS + one for one in commands)], check=True
+    )
