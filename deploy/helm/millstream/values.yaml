@@ -15,6 +15,8 @@ shape: combined
 #     limits.memory                 3Gi            1Gi        2Gi      1Gi
 #   terminationGracePeriodSeconds   120            90         120      90
 #
+# `storage.size` is a whole number with a unit: write 1536Gi instead of 1.5Ti.
+# Each request or limit in `resources` replaces only its own default, and "" removes that default.
 # `settings` and `extraEnv` add to the top-level values with these names. `nodeSelector`, `tolerations` and `affinity` replace them.
 # In the shape combined, the pods after the first three are brokers and coordinators, but not metadata nodes.
 node: {}
@@ -30,6 +32,7 @@ clusterId: ""
 clusterDomain: cluster.local
 
 image:
+  # Without a tag or a digest, such as registry.example.com:5000/millstream.
   repository: millstream
   # Empty: the chart's appVersion.
   tag: ""
@@ -40,6 +43,7 @@ image:
 imagePullSecrets: []
 
 # Node settings by their dotted names, such as `log.retention.ms: 86400000`. A change starts a rolling update.
+# With --set, escape the dots: 'settings.log\.retention\.ms=86400000'.
 settings: {}
 extraEnv: []
 extraVolumes: []
@@ -68,7 +72,7 @@ tls:
     duration: 2160h
     # Longer than the 14 days after which the alert MillstreamCertificateExpires fires.
     renewBefore: 720h
-    # Further names in the certificates of the brokers.
+    # Further DNS names or IPv4 addresses in the certificates of the brokers.
     extraDnsNames: []
 
 auth:
@@ -77,9 +81,9 @@ auth:
   authentication: required
   # enforce, audit or "off" (in quotes)
   authorization: enforce
-  # A Secret whose key `token` holds the admin token.
+  # The name of a Secret whose key `token` holds the admin token.
   adminTokenSecret: ""
-  # A Secret whose key `secret` holds the cluster secret. Several nodes need it without TLS, and SCRAM should have it.
+  # The name of a Secret whose key `secret` holds the cluster secret. Several nodes need it without TLS, and SCRAM should have it.
   # In a running cluster, set it in an upgrade of its own before you set enabled.
   clusterSecret: ""
   # Principals to which ACLs do not apply, each as User:NAME.
@@ -89,6 +93,7 @@ auth:
 
 # A second listener for clients outside Kubernetes, with a Service for each broker and coordinator and one for bootstrapping.
 external:
+  # The other values under external need this.
   enabled: false
   # LoadBalancer or NodePort
   type: LoadBalancer
@@ -98,10 +103,13 @@ external:
     className: ""
     sourceRanges: []
   nodePort:
-    # A DNS name that leads to Kubernetes nodes. Empty: each pod advertises the IP address of its host, which rules out TLS.
+    # A DNS name or an IPv4 address that leads to Kubernetes nodes.
+    # Empty: each pod advertises the IP address of its host, which rules out TLS.
     host: ""
     # The gRPC port for bootstrapping. Broker N has first + 2 + 2N, and coordinator N has first + 100 + 2N. Kafka's ports are one higher.
     first: 31000
+    # The API server's --service-node-port-range, which must contain all these ports.
+    allowedRange: 30000-32767
   # Annotations of all external Services.
   annotations: {}
   tls:
@@ -181,5 +189,7 @@ securityContext:
 maintenance:
   # Allow fewer brokers than before. Decommission the brokers first, or their replicas are lost.
   allowScaleDown: false
+  # Allow weaker authentication or authorization than the installed release has, on either listener.
+  allowWeakerAuth: false
   # The name of a metadata node's pod that lost its disk, and may format a new one.
   replaceLostDisk: ""

@@ -8,6 +8,11 @@ import pytest
 
 from tools.checks.rendering import NAMESPACE, CheckError, render_chart
 
+TLS = "tls.enabled=true,tls.existingSecret=keys"
+AUTH = f"{TLS},auth.enabled=true,auth.adminTokenSecret=admin"
+AUDITED = f"{AUTH},auth.authentication=optional,auth.authorization=audit"
+EXTERNAL = "external.enabled=true,external.loadBalancer.domain=example.com"
+
 # The resources of the default values, by the path of their API group.
 RESOURCES = {
     "/api/v1": {
@@ -63,8 +68,9 @@ def upgrade(tmp_path, monkeypatch):
             self.end_headers()
             self.wfile.write(json.dumps(response).encode())
 
-    def render(before, after, *, release="millstream"):
-        served.update(responses(render_chart("--set", before)))
+    def render(before, after, *, release="millstream", deleted_kind=None):
+        installed = render_chart("--set", before)
+        served.update(responses([item for item in installed if item["kind"] != deleted_kind]))
         options = (
             "--is-upgrade",
             "--dry-run=server",
@@ -114,10 +120,46 @@ def test_a_change_that_would_harm_the_cluster_is_rejected(upgrade, before, after
         ("node.replicas=4", "node.replicas=3,maintenance.allowScaleDown=true"),
         ("node.storage.size=1Ti", "node.storage.size=1024Gi"),
         ("shape=separate", "shape=separate,coordinator.replicas=1"),
+        (TLS, AUDITED),
+        (AUDITED, AUTH),
+        (AUTH, f"{AUTH},{EXTERNAL}"),
+        (f"{AUTH},{EXTERNAL}", AUTH),
+        (f"{TLS},{EXTERNAL}", f"{AUTH},{EXTERNAL}"),
+        (AUTH, f"{TLS},maintenance.allowWeakerAuth=true"),
     ],
 )
 def test_a_safe_change_is_accepted(upgrade, before, after):
     assert upgrade(before, after)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "change"),
+    [
+        (AUTH, TLS, "auth.authentication from required to off"),
+        (AUDITED, TLS, "auth.authorization from audit to off"),
+        (AUTH, f"{AUTH},auth.authentication=optional", "authentication from required to optional"),
+        (AUTH, f"{AUTH},auth.authorization=audit", "auth.authorization from enforce to audit"),
+        (TLS, f"{TLS},tls.clientAuth=optional", "tls.clientAuth from required to optional"),
+        (
+            f"{AUTH},{EXTERNAL}",
+            f"{AUTH},{EXTERNAL},external.authentication=optional",
+            "external.authentication from required to optional",
+        ),
+        (
+            f"{TLS},{EXTERNAL}",
+            f"{TLS},{EXTERNAL},external.tls.enabled=false,external.allowInsecure=true",
+            "external.tls.clientAuth from required to off",
+        ),
+    ],
+)
+def test_an_upgrade_that_weakens_auth_is_rejected(upgrade, before, after, change):
+    with pytest.raises(CheckError, match=rf"(?s){change}.*maintenance\.allowWeakerAuth=true"):
+        upgrade(before, after)
+
+
+def test_weaker_auth_is_rejected_after_the_stateful_sets_were_deleted(upgrade):
+    with pytest.raises(CheckError, match=r"auth\.authentication from required to off"):
+        upgrade(AUTH, "node.storage.size=1Ti", deleted_kind="StatefulSet")
 
 
 def test_another_release_in_the_namespace_may_have_another_shape(upgrade):

@@ -15,6 +15,7 @@ from tools.checks.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render
 AUTH = "auth.enabled=true,auth.adminTokenSecret=admin"
 BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
 NODE_PORT = "external.enabled=true,external.type=NodePort"
+PLAIN_NODE_PORT = f"{NODE_PORT},external.tls.enabled=false,external.allowInsecure=true"
 
 
 def of_kind(objects, kind):
@@ -33,7 +34,27 @@ def templates(values):
         ("tls.enable=true", "enable"),
         ("shape=separate,coordinator.storage.size=1Gi", "storage"),
         ("shape=separate,metadata.replicas=2", "replicas"),
-        ("settings.log.retention.ms=1", "settings"),
+        ("settings.log.retention.ms=1", r"--set 'settings.log\.retention\.ms=VALUE'"),
+        ("node.settings.search.workers=1", r"--set 'node.settings.search\.workers=VALUE'"),
+        ("settings.LOG_FORMAT=json", "lowercase words with dots"),
+        ("node.storage.size=1.5Ti", "such as 1536Gi"),
+        ("node.storage.size=500", "a whole number with the unit"),
+        ("node.resources.limits.memory=4GB", "Write a Kubernetes quantity"),
+        ("node.resources.requests.memory=3.5Gi", "request of 3.5Gi is above the limit of 3Gi"),
+        ("node.resources.limits.cpu=0.2", "request of 250m is above the limit of 0.2"),
+        ("image.repository=host:5000/millstream:0.3.0", "image.repository=host:5000/millstream,"),
+        ("image.repository=millstream@sha256:00", "image.repository=millstream,"),
+        ("extraEnv[0].name=MILLSTREAM_AUTHENTICATION__MODE", "Remove it from extraEnv"),
+        ("external.loadBalancer.domain=example.com", "domain has no effect without external.en"),
+        ("external.type=NodePort", "type has no effect without external.enabled"),
+        (f"{PLAIN_NODE_PORT},external.nodePort.first=32766", "between 30000 and 32761"),
+        (f"{PLAIN_NODE_PORT},external.nodePort.first=29999", "between 30000 and 32761"),
+        (
+            f"{PLAIN_NODE_PORT},shape=separate,kafka.enabled=true,external.nodePort.first=32665",
+            "node ports 32665 to 32768",
+        ),
+        (f"{PLAIN_NODE_PORT},external.nodePort.host=192.0.2.256", "nor an IPv4 address"),
+        ("external.enabled=true,external.loadBalancer.domain=192.0.2.7", "must be a DNS domain"),
         ("clusterId=Upper_Case", "clusterId"),
         ("broker.replicas=5", "values under broker have no effect in the shape combined"),
         ("shape=single,node.replicas=3", "single has one pod"),
@@ -62,6 +83,77 @@ def test_values_that_cannot_work_are_rejected_with_the_reason(values, message):
     with pytest.raises(CheckError) as raised:
         render_chart("--set", values)
     assert message in str(raised.value).partition("\n")[2]
+
+
+@pytest.mark.parametrize(
+    ("text", "remedy"),
+    [
+        ("auth: {enabled: true, authorization: off}", 'Write "off" in quotes'),
+        ("external: {enabled: true, authentication: off}", 'Write "off" in quotes'),
+        ("auth: {enabled: true, authentication: off}", "set auth.enabled=false"),
+        ("spread: {hosts: off}", "preferred"),
+    ],
+)
+def test_an_unquoted_off_is_rejected_with_a_remedy(tmp_path, text, remedy):
+    (tmp_path / "values.yaml").write_text(text)
+    with pytest.raises(CheckError, match=remedy):
+        render_chart("--values", tmp_path / "values.yaml")
+
+
+@pytest.mark.parametrize(
+    ("name", "secret"),
+    [
+        ("clusterSecret", "0123456789abcdef" * 4),
+        ("clusterSecret", "Ab+/" * 11),
+        ("adminTokenSecret", "123e4567-e89b-42d3-a456-426614174000"),
+    ],
+)
+def test_a_secret_in_place_of_its_name_is_rejected_and_not_printed(name, secret):
+    with pytest.raises(CheckError, match=f"auth.{name} takes the name of a Secret") as raised:
+        render_chart("--set", f"auth.{name}={secret}")
+    assert secret not in str(raised.value).partition("\n")[2]
+
+
+def test_the_image_repository_may_have_the_port_of_a_registry():
+    [template] = templates("image.repository=host:5000/millstream,image.tag=new").values()
+    assert template["spec"]["containers"][0]["image"] == "host:5000/millstream:new"
+
+
+@pytest.mark.parametrize(
+    ("given", "requests", "limits"),
+    [
+        ("limits.memory=8Gi", {"cpu": "250m", "memory": "1Gi"}, {"memory": "8Gi"}),
+        ("requests.cpu=2", {"cpu": 2, "memory": "1Gi"}, {"memory": "3Gi"}),
+        ("limits.memory=", {"cpu": "250m", "memory": "1Gi"}, {}),
+    ],
+)
+def test_a_request_or_limit_replaces_only_its_own_default(given, requests, limits):
+    [template] = templates(f"node.resources.{given}").values()
+    resources = template["spec"]["containers"][0]["resources"]
+    assert resources == {"requests": requests, "limits": limits}
+
+
+@pytest.mark.parametrize(
+    ("values", "highest"),
+    [
+        ("external.nodePort.first=32761", 32767),
+        ("external.nodePort.first=40000,external.nodePort.allowedRange=40000-41000", 40006),
+    ],
+)
+def test_node_ports_may_use_the_whole_allowed_range(values, highest):
+    services = read_manifests(render_chart("--set", f"{PLAIN_NODE_PORT},{values}")).services
+    assert max(port for service in services for port in service.node_ports) == highest
+
+
+def test_an_ip_address_is_not_a_dns_name_in_the_certificates():
+    values = f"tls.enabled=true,{NODE_PORT},external.nodePort.host=192.0.2.7"
+    objects = render_chart("--set", f"{values},tls.certManager.extraDnsNames={{192.0.2.8}}")
+    certificates = of_kind(objects, "Certificate")
+    for pod, config in check_pods(objects).items():
+        spec = certificates[pod]["spec"]
+        assert ",EXTERNAL://192.0.2.7:" in config.advertised_listeners
+        assert spec["ipAddresses"] == ["192.0.2.7", "192.0.2.8"]
+        assert not set(spec["ipAddresses"]) & set(spec["dnsNames"])
 
 
 def test_zones_as_racks_need_a_kubernetes_that_labels_pods_with_their_zone():

@@ -30,6 +30,11 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if a host has the form of an IPv4 address instead of a DNS name. */}}
+{{- define "millstream.isAddress" -}}
+{{- regexFind `^[0-9]+(\.[0-9]+)+$` . -}}
+{{- end -}}
+
 {{- define "millstream.selector" -}}
 app.kubernetes.io/name: millstream
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

@@ -40,6 +40,22 @@
 {{- .Values.auth.enabled | ternary .Values.auth.authentication "off" -}}
 {{- end -}}
 
+{{/* The modes in effect for authentication and authorization, as a JSON object by the names of their values. */}}
+{{- define "millstream.authModes" -}}
+{{- $values := .Values -}}
+{{- $authentication := include "millstream.authentication" . -}}
+{{- $modes := dict
+  "auth.authentication" $authentication
+  "auth.authorization" ($values.auth.enabled | ternary $values.auth.authorization "off")
+  "tls.clientAuth" ($values.tls.enabled | ternary (include "millstream.clientAuth" (list $values.tls.clientAuth $authentication)) "off")
+-}}
+{{- if $values.external.enabled -}}
+  {{- $_ := set $modes "external.authentication" (include "millstream.externalAuthentication" .) -}}
+  {{- $_ = set $modes "external.tls.clientAuth" ($values.external.tls.enabled | ternary (include "millstream.externalClientAuth" .) "off") -}}
+{{- end -}}
+{{- toJson $modes -}}
+{{- end -}}
+
 {{/*
 The settings that the chart derives for one StatefulSet, as a JSON object. Kubernetes expands each $(NAME) in them.
 Takes (list ROOT WORKLOAD).

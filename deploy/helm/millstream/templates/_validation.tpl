@@ -36,6 +36,17 @@ The chart derives the setting {{ $name }} from {{ $owner }}. Remove it from sett
       {{- end }}
     {{- end }}
   {{- end }}
+  {{- range concat $values.extraEnv (.extraEnv | default list) }}
+    {{- if regexMatch "^MILLSTREAM_(LISTENER__NAME__.*__)?(AUTHENTICATION__MODE|AUTHORIZATION__MODE|TLS__CLIENT__AUTH)$" (toString .name) }}
+The chart derives {{ .name }} from auth, tls and external. Remove it from extraEnv.
+    {{- end }}
+  {{- end }}
+  {{- range $resource, $limit := .resources.limits }}
+    {{- $request := dig "requests" $resource 0 $workload.resources }}
+    {{- if gt (include "millstream.quantity" $request | float64) (include "millstream.quantity" $limit | float64) }}
+The {{ $resource }} request of {{ $request }} is above the limit of {{ $limit }}. Set both {{ $workload.component }}.resources.requests.{{ $resource }} and {{ $workload.component }}.resources.limits.{{ $resource }}.
+    {{- end }}
+  {{- end }}
   {{- if and $values.spread.zoneAsRack (hasKey $settings "broker.rack") }}
 Set either spread.zoneAsRack or the setting broker.rack.
   {{- end }}
@@ -96,6 +107,25 @@ maintenance.replaceLostDisk must name the pod of one of several metadata nodes, 
 {{- end }}
 {{- if $values.external.enabled }}
   {{- include "millstream.externalProblems" . }}
+{{- else }}
+  {{- with $values.external }}
+    {{- range $name, $isSet := dict
+      "type" (ne .type "LoadBalancer")
+      "loadBalancer.domain" .loadBalancer.domain
+      "loadBalancer.className" .loadBalancer.className
+      "loadBalancer.sourceRanges" .loadBalancer.sourceRanges
+      "nodePort.host" .nodePort.host
+      "annotations" .annotations
+      "tls.clientAuth" .tls.clientAuth
+      "tls.existingSecret" .tls.existingSecret
+      "authentication" .authentication
+      "allowInsecure" .allowInsecure
+    }}
+      {{- if $isSet }}
+external.{{ $name }} has no effect without external.enabled=true.
+      {{- end }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end -}}
 
@@ -115,10 +145,16 @@ external.nodePort.host has no effect with external.type=LoadBalancer.
 The values under external.loadBalancer have no effect with external.type=NodePort.
     {{- end }}
     {{- if and .tls.enabled (not .nodePort.host) }}
-Set external.nodePort.host, because clients need a name that they can verify in the certificate.
+Set external.nodePort.host, because clients need a name or an IP address that they can verify in the certificate.
     {{- end }}
     {{- if and (eq $values.shape "separate") (gt (dig "replicas" 0 ($values.broker | default dict) | int) 49) }}
 With external.type=NodePort, there are ports for at most 49 brokers.
+    {{- end }}
+    {{- $workload := include "millstream.workloadWith" (list $ "coordinator") | fromJson }}
+    {{- $span := add $workload.nodePort (mul 2 (sub $workload.replicas 1)) ($values.kafka.enabled | ternary 1 0) }}
+    {{- $allowed := splitList "-" .nodePort.allowedRange }}
+    {{- if or (lt (int .nodePort.first) (first $allowed | int)) (gt (add .nodePort.first $span) (last $allowed | int64)) }}
+The node ports {{ .nodePort.first }} to {{ add .nodePort.first $span }} are not all in the range {{ .nodePort.allowedRange }}. Set external.nodePort.first between {{ first $allowed }} and {{ sub (last $allowed) $span }}, or set external.nodePort.allowedRange if your Kubernetes cluster has another range.
     {{- end }}
   {{- end }}
   {{- if and .tls.enabled (not (or $values.tls.enabled .tls.existingSecret)) }}
@@ -140,11 +176,22 @@ The external listener must use TLS, and require credentials or client certificat
 {{- end }}
 {{- end -}}
 
-{{/* A storage size in bytes. Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}
-{{- define "millstream.bytes" -}}
-{{- $unit := regexFind "[A-Za-z]*$" . -}}
-{{- $factors := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
-{{- mul (trimSuffix $unit .) (get $factors $unit) -}}
+{{/*
+The modes that are weaker than those of the installed release, one line for each. Takes (list ROOT INSTALLED_MODES).
+A listener that is added or removed has nothing to compare.
+*/}}
+{{- define "millstream.weakerModes" -}}
+{{- $modes := include "millstream.authModes" (first .) | fromJson -}}
+{{- $strength := dict "off" 0 "optional" 1 "audit" 1 "required" 2 "enforce" 2 -}}
+{{- /* Clients need no certificate on a listener that requires them to authenticate. */ -}}
+{{- $replacedBy := dict "tls.clientAuth" "auth.authentication" "external.tls.clientAuth" "external.authentication" -}}
+{{- range $name, $installed := last . }}
+  {{- with get $modes $name }}
+    {{- if and (lt (get $strength .) (get $strength $installed)) (ne (get $modes (get $replacedBy $name)) "required") }}
+These values weaken {{ $name }} from {{ $installed }} to {{ . }}.
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- end -}}
 
 {{/* The changes that would harm the installed cluster, one line for each. `helm template` finds no objects, and so no problems. */}}
@@ -161,6 +208,11 @@ fullnameOverride cannot be changed, because the renamed pods would start with em
 The shape and the number of metadata nodes cannot be changed. The volumes of this release belong to the voters {{ $voters }}. {{ $restart }}
     {{- else if ne .data.MILLSTREAM_CLUSTER__ID (include "millstream.clusterId" $) }}
 clusterId cannot be changed. The volumes of this release belong to the cluster {{ .data.MILLSTREAM_CLUSTER__ID }}. {{ $restart }}
+    {{- end }}
+    {{- $weaker := include "millstream.weakerModes" (list $ (dig "metadata" "annotations" "millstream/auth-modes" "{}" . | fromJson)) }}
+    {{- if and $weaker (not $.Values.maintenance.allowWeakerAuth) }}
+      {{- $weaker }}
+An upgrade with --set or --values drops the earlier values, such as auth.enabled. Pass all of them again, or add --reuse-values. To weaken authentication or authorization on purpose, set maintenance.allowWeakerAuth=true.
     {{- end }}
   {{- end }}
 {{- end }}
@@ -180,7 +232,8 @@ A rolling update cannot change tls.enabled, because nodes with and without TLS c
       {{- if ne (.spec.storageClassName | default "") ($workload.storage.className | default "") }}
 {{ $workload.component }}.storage.className cannot be changed, because existing volumes keep their class.
       {{- end }}
-      {{- if ne (include "millstream.bytes" .spec.resources.requests.storage) (include "millstream.bytes" $workload.storage.size) }}
+      {{- /* Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}
+      {{- if ne (include "millstream.quantity" .spec.resources.requests.storage) (include "millstream.quantity" $workload.storage.size) }}
 Kubernetes cannot change {{ $workload.component }}.storage.size in a StatefulSet. Expand each volume claim, run `kubectl delete statefulset --namespace {{ $.Release.Namespace }} {{ $workload.name }} --cascade=orphan`, which keeps the pods running, and upgrade again.
       {{- end }}
     {{- end }}

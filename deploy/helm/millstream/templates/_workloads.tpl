@@ -21,12 +21,22 @@ The StatefulSets of the shape, as a JSON list. Each has the user's values over i
   {{- $_ := set $workload "component" $component -}}
   {{- $_ = set $workload "name" (printf "%s-%s" (include "millstream.fullname" $) $component) -}}
   {{- $_ = set $workload "terminationGracePeriodSeconds" $default.grace -}}
-  {{- $_ = set $workload "resources" (dict "requests" (dict "cpu" "250m" "memory" (first $default.memory)) "limits" (dict "memory" (last $default.memory))) -}}
   {{- range $source := list (pick $.Values.AsMap "nodeSelector" "tolerations" "affinity") $given -}}
     {{- range $key, $value := $source -}}
       {{- $_ = set $workload $key $value -}}
     {{- end -}}
   {{- end -}}
+  {{- $resources := dict "requests" (dict "cpu" "250m" "memory" (first $default.memory)) "limits" (dict "memory" (last $default.memory)) -}}
+  {{- range $kind, $amounts := $given.resources -}}
+    {{- range $resource, $amount := $amounts -}}
+      {{- if eq (toString $amount) "" -}}
+        {{- $_ = unset (get $resources $kind) $resource -}}
+      {{- else -}}
+        {{- $_ = set (get $resources $kind) $resource $amount -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- $_ = set $workload "resources" $resources -}}
   {{- if $default.size -}}
     {{- $_ = set $workload "storage" (merge (deepCopy ($given.storage | default dict)) (dict "size" $default.size)) -}}
   {{- end -}}

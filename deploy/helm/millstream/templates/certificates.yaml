@@ -54,6 +54,13 @@ spec:
     {{- $names = append $names "localhost" }}
   {{- end }}
 {{- end }}
+{{- $addresses := list }}
+{{- range uniq $names }}
+  {{- if include "millstream.isAddress" . }}
+    {{- $addresses = append $addresses . }}
+    {{- $names = without $names . }}
+  {{- end }}
+{{- end }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -64,6 +71,10 @@ spec:
   commonName: {{ $pod }}
   dnsNames:
     {{- uniq $names | toYaml | nindent 4 }}
+  {{- with $addresses }}
+  ipAddresses:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   usages: ["digital signature", "server auth", "client auth"]
   duration: {{ $manager.duration }}
   renewBefore: {{ $manager.renewBefore }}
