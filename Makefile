@@ -243,7 +243,7 @@ raft-bench: setup ## Measure latency, throughput, idle CPU and failover of the m
 	@$(BIN)/python -m tools.campaigns.raft.bench
 
 .PHONY: raft-fuzz
-raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES DROP STOCK
+raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DROP PLANT STOCK
 	@$(BIN)/python -m tools.campaigns.raft.fuzz
 
 .PHONY: sim

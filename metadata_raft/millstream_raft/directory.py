@@ -108,7 +108,7 @@ def format_non_voting(
     point: RecoveryPoint,
 ) -> None:
     """Create the folder of a voter that lost its disk (``disk_recovery``), or of a node that will
-    be added to the quorum (``membership.joining``). ``voters`` are the initial voters. The log is
+    be added to the quorum (``new_member``). ``voters`` are the initial voters. The log is
     empty, and the node is non-voting until the log has every entry that its id may have
     acknowledged. The folder is durable on return. Raises AlreadyFormatted, ValueError or
     OSError."""

@@ -7,8 +7,13 @@ from typing import Any, NoReturn
 from millstream_raft.consensus import NotProposed
 from millstream_raft.interfaces import Clock, FailStop, Random
 from millstream_raft.journal import Journal
-from millstream_raft.membership.history import MembershipHistory
-from millstream_raft.membership.members import Membership, initial_membership, membership_command
+from millstream_raft.membership.members import (
+    KIND_MEMBERSHIP,
+    Membership,
+    initial_membership,
+    membership_command,
+)
+from millstream_raft.membership_history import MembershipHistory
 from millstream_raft.message_filter import MessageFilter, NodeView
 from millstream_raft.non_voting import NonVotingPeriod, shows_loss
 from millstream_raft.pysyncobj_journal import PySyncObjJournal
@@ -20,7 +25,6 @@ from millstream_raft.pysyncobj_snapshots import PySyncObjSnapshots
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
     KIND_BATCH,
-    KIND_MEMBERSHIP,
     KIND_NOTHING,
     AppendEntries,
     EntriesLost,

@@ -5,10 +5,9 @@ are valid, and their entries have no gaps."""
 from collections.abc import Sequence
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_raft.membership.members import membership_in
+from millstream_raft.membership.members import KIND_MEMBERSHIP, membership_in
 from millstream_raft.raft_messages import (
     KIND_BATCH,
-    KIND_MEMBERSHIP,
     KIND_NOTHING,
     AppendEntries,
     AppendReply,

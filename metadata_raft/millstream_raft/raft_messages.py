@@ -4,11 +4,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-#: First byte of a command: its kind.
+#: First byte of a command: its kind. ``membership.members`` defines a third kind.
 KIND_BATCH = 0
 KIND_NOTHING = 1
-#: Not one of the numbers that PySyncObj uses for its own kinds.
-KIND_MEMBERSHIP = 16
 
 
 class LogEntry(NamedTuple):

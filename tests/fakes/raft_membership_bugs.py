@@ -8,7 +8,7 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from millstream_raft import directory
-from millstream_raft.membership.history import MembershipHistory
+from millstream_raft.membership_history import MembershipHistory
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.pysyncobj_members import PySyncObjMembers
 from millstream_raft.pysyncobj_patches import VoterNode

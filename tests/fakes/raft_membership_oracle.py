@@ -11,10 +11,9 @@ from itertools import combinations
 from typing import Any, NamedTuple
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_raft.membership.members import Membership
+from millstream_raft.membership.members import KIND_MEMBERSHIP, Membership
 from millstream_raft.raft_messages import (
     FIRST_ENTRY,
-    KIND_MEMBERSHIP,
     AppendEntries,
     Envelope,
     LogEntry,

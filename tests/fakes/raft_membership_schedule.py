@@ -13,7 +13,7 @@ from typing import Any
 
 from millstream_raft.directory import format_non_voting
 from millstream_raft.disk_recovery import NotRecoverable
-from millstream_raft.membership.joining import CannotJoin, joining_point
+from millstream_raft.new_member import CannotJoin, joining_point
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import LayeredNode
 from tests.fakes.raft_layer_schedule import LayerSchedule

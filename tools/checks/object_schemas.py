@@ -4,7 +4,10 @@ operator. Unknown fields are errors."""
 import functools
 import importlib
 import json
+import subprocess
+import sys
 from importlib.resources import files
+from pathlib import Path
 from typing import Any
 
 import jsonschema
@@ -18,6 +21,13 @@ _CUSTOM_MODELS = {
     "cert-manager.io/v1": "cloudcoil.models.cert_manager.v1",
     "monitoring.coreos.com/v1": "cloudcoil.models.prometheus_operator.v1",
 }
+# These packages have a folder of their own, because pytest would fail to load cloudcoil's plugin.
+_MODEL_PACKAGES = (
+    "cloudcoil==0.6.0",
+    "cloudcoil-models-cert-manager==1.17.1.0",
+    "cloudcoil-models-prometheus-operator==0.80.1.0",
+)
+_MODELS_FOLDER = Path(sys.prefix, "share", _MODEL_PACKAGES[0].replace("==", "-"))
 
 
 def check_schemas(objects: Objects) -> None:
@@ -44,11 +54,15 @@ def _check_custom(name: str, item: dict[str, Any]) -> None:
 
 @functools.cache
 def _models(module: str) -> Any:
-    try:
-        return importlib.import_module(module)
-    except ModuleNotFoundError:
-        NotInstalledError(f"{module} is not installed: run 'make setup'").skip_or_raise()
-        return None
+    if not _MODELS_FOLDER.exists():
+        # pip moves the packages into the folder only after it has downloaded all of them.
+        pip = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        command = [*pip, "--no-warn-conflicts", "--target", str(_MODELS_FOLDER), *_MODEL_PACKAGES]
+        if subprocess.run(command, check=False).returncode:
+            NotInstalledError(f"pip cannot install {', '.join(_MODEL_PACKAGES)}").skip_or_raise()
+            return None
+    sys.path.append(str(_MODELS_FOLDER))
+    return importlib.import_module(module)
 
 
 @functools.cache

@@ -1,1 +1,1 @@
-"""The members of the quorum: their place in the log, their addresses, and changes of them."""
+"""The members of the quorum: their encoding, their addresses, and changes of them."""

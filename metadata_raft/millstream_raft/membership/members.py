@@ -6,8 +6,9 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_raft.raft_messages import KIND_MEMBERSHIP
 
+#: The first byte of its command. PySyncObj uses other numbers for its own kinds.
+KIND_MEMBERSHIP = 16
 _KIND = bytes([KIND_MEMBERSHIP])
 
 

@@ -1,7 +1,7 @@
 """``millstream format --join``: formats the folder of a metadata node that will be added to a
 running quorum. The folder may already hold the logs of a broker.
 
-This changes nothing in the cluster. ``millstream_raft/membership/joining.py`` explains the state in
+This changes nothing in the cluster. ``millstream_raft/new_member.py`` explains the state in
 which the node starts.
 """
 
@@ -10,7 +10,7 @@ import asyncio
 from millstream_raft.directory import format_non_voting, is_formatted
 from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
-from millstream_raft.membership.joining import CannotJoin, joining_point
+from millstream_raft.new_member import CannotJoin, joining_point
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError

@@ -2,9 +2,14 @@
 
 import pytest
 
-from millstream_raft.membership.history import MembershipHistory
-from millstream_raft.membership.members import Membership, initial_membership, membership_command
-from millstream_raft.raft_messages import FIRST_ENTRY, KIND_MEMBERSHIP, LogEntry
+from millstream_raft.membership.members import (
+    KIND_MEMBERSHIP,
+    Membership,
+    initial_membership,
+    membership_command,
+)
+from millstream_raft.membership_history import MembershipHistory
+from millstream_raft.raft_messages import FIRST_ENTRY, LogEntry
 
 INITIAL = initial_membership((1, 2, 3))
 THIRD = Membership(3, {1: "a:1", 2: "b:1"})

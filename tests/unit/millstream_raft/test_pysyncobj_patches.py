@@ -11,10 +11,10 @@ import millstream_metadata
 import millstream_raft
 import millstream_server
 from millstream_raft import pysyncobj_messages, pysyncobj_node
+from millstream_raft.membership.members import KIND_MEMBERSHIP
 from millstream_raft.pysyncobj_patches import UnsupportedPySyncObj, check_version, syncobj
 from millstream_raft.raft_codec import MalformedMessage, check_command
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_messages import KIND_MEMBERSHIP
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped
 
 SOURCES = sorted(Path(millstream_raft.__file__).parent.glob("*.py"))

@@ -6,10 +6,14 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_raft.membership.members import Membership, membership_command, membership_in
+from millstream_raft.membership.members import (
+    KIND_MEMBERSHIP,
+    Membership,
+    membership_command,
+    membership_in,
+)
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_messages import (
-    KIND_MEMBERSHIP,
     AppendEntries,
     AppendReply,
     EntriesLost,

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint, VoterReport
-from millstream_raft.membership.joining import CannotJoin, joining_point
 from millstream_raft.membership.members import Membership, initial_membership
+from millstream_raft.new_member import CannotJoin, joining_point
 
 MEMBERS = Membership(10, {1: "a:1", 2: "b:1", 3: "c:1"}, {4: "d:1"})
 REPORT = VoterReport(
