@@ -40,8 +40,9 @@ class Links:
         for peer, route in routes.items():
             if peer not in self._links:
                 hello = partial(self._hello, peer, route)
+                addresses = [one for one in (route.address, route.fallback) if one]
                 link = Link(
-                    peer, route.address, hello, self._events, self._config, self._channel_factory
+                    peer, addresses, hello, self._events, self._config, self._channel_factory
                 )
                 self._links[peer] = (route, link)
                 link.start()

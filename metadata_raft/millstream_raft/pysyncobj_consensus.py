@@ -270,8 +270,8 @@ class PySyncObjConsensus:
                 Reason.PERMISSION_DENIED,
                 f"node {self._node_id} belongs to a quorum that was formed with the voters "
                 f"{sorted(initial)}, and node {hello.from_node_id} to one with "
-                f"{list(hello.initial_voter_ids)}. A node that is added later needs 'millstream "
-                "format --join'",
+                f"{list(hello.initial_voter_ids)}. To add a node to an existing cluster, empty its "
+                "data folder, and run 'millstream format --join'",
             )
         if was_formatted_again(self.membership, self.status(), hello.membership_index):
             self._fail_stop(

@@ -8,8 +8,9 @@ cannot handle late or duplicate messages.
 """
 
 import asyncio
+import itertools
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 import grpc
@@ -136,19 +137,21 @@ class PeerQueue:
 
 
 class Link:
-    """The outgoing stream to one voter. It is opened again whenever it breaks."""
+    """The outgoing stream to one voter. It is opened again whenever it breaks, each time at the
+    next of its addresses."""
 
     def __init__(
         self,
         peer_id: int,
-        address: str,
+        addresses: Sequence[str],
         hello: Callable[[], wire.RaftHello],
         events: Events,
         config: RaftConfig,
         channel_factory: ChannelFactory,
     ) -> None:
         self._peer_id = peer_id
-        self._address = address
+        self._addresses = addresses
+        self._address = addresses[0]
         self._hello = hello
         self._events = events
         self._config = config
@@ -177,7 +180,8 @@ class Link:
             self._queue.put(envelope)
 
     async def _run(self) -> None:
-        while True:
+        for address in itertools.cycle(self._addresses):
+            self._address = address
             # A new channel each time: it resolves the name at once, and does not keep a dead
             # connection.
             channel = self._channel_factory(self._peer_id, self._address)

@@ -26,6 +26,8 @@ class Route(Struct, frozen=True):
     address: str
     #: True if the connection exists only to respond to that node's own stream.
     is_response: bool
+    #: Another address, which is tried in turn with the first. Empty: none.
+    fallback: str = ""
 
 
 class AddressBook(Struct, frozen=True):
@@ -40,8 +42,10 @@ class AddressBook(Struct, frozen=True):
     def resolve(self, membership: Membership, announced: Mapping[int, Announcement]) -> Membership:
         """Return the membership with the addresses to use. An address is empty if it is unknown."""
         preferred: dict[int, str] = {}
-        if membership.index == 0 or self._has_moved(membership):
+        if membership.index == 0:
             preferred = {self.node_id: self.advertised, **self.configured}
+        elif self._has_moved(membership):
+            preferred = {self.node_id: self.advertised}
         for peer, hello in announced.items():
             if 0 < membership.index <= hello.membership_index or not (
                 membership.index or peer in preferred
@@ -61,17 +65,19 @@ class AddressBook(Struct, frozen=True):
         the leader."""
         routes = {peer: Route(hello.address, True) for peer, hello in announced.items()}
         if self.node_id in membership.members:
+            # The others may have moved too, and no majority could record that.
+            guesses = self.configured if membership.index and self._has_moved(membership) else {}
             for peer, address in self.resolve(membership, announced).members.items():
                 hello = announced.get(peer)
                 if hello is not None and hello.membership_index > membership.index:
                     address = hello.address
                 if peer != self.node_id and address:
-                    routes[peer] = Route(address, False)
+                    guess = guesses.get(peer, address) if hello is None else address
+                    routes[peer] = Route(address, False, "" if guess == address else guess)
         return routes
 
     def _has_moved(self, membership: Membership) -> bool:
-        """True if this node's settings agree on another address for it than the log has. The other
-        nodes may then have moved too, and no majority could record that, so the settings win."""
+        """True if this node's settings agree on another address for it than the log has."""
         stored = membership.members.get(self.node_id, self.advertised)
         is_agreed = self.configured.get(self.node_id, self.advertised) == self.advertised
         return bool(self.advertised) and is_agreed and stored != self.advertised

@@ -108,6 +108,8 @@ class ControllerClient:
                     await asyncio.wait((task, elected), return_when=asyncio.FIRST_COMPLETED)
                 finally:
                     elected.cancel()
+                if task.cancelled():  # closing a channel cancels its calls
+                    raise ServiceError(Reason.UNAVAILABLE, "the channel to the node was replaced")
                 if task.done():
                     return task.result()
                 if self._leader != address:

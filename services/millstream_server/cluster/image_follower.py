@@ -136,8 +136,10 @@ class ImageFollower:
         except asyncio.CancelledError:
             # grpc.aio reports a call cancelled here as if the reading task had been cancelled.
             task = asyncio.current_task()
-            if self._next_address is None or (task is not None and task.cancelling()):
+            if task is not None and task.cancelling():
                 raise
+            if self._next_address is None:
+                return ServiceError(Reason.UNAVAILABLE, "the channel to the node was replaced")
             return ServiceError(Reason.UNAVAILABLE, "the metadata node is behind the quorum")
         except Exception as failure:  # noqa: BLE001 - without this task the image is never updated
             _log.exception("following the metadata failed", address=address)

@@ -106,8 +106,8 @@ def check_candidate(
         )
     if found.advertised_address not in ("", address):
         raise _invalid(
-            f"node {node_id} advertises {found.advertised_address}, not {address}: use that "
-            "address, or change the node's advertised.listeners"
+            f"node {node_id} advertises {found.advertised_address}, not {address}: correct "
+            "the node's advertised.listeners, or the address in this command"
         )
 
 

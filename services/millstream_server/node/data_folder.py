@@ -116,7 +116,7 @@ class DataFolder:
         if found.node_id != node_id:
             raise DataFolderError(
                 f"{self.path} belongs to node {found.node_id}, not to node {node_id}: "
-                "check node.id and data.dir"
+                "check node.id and data.dir, or delete the folder if it was formatted by mistake"
             )
         if cluster_id and found.cluster_id != cluster_id:
             raise DataFolderError(

@@ -100,8 +100,8 @@ def _cluster_id(config: NodeConfig, new_cluster_id: Callable[[], str]) -> str:
         return config.cluster_id
     if len(config.voters) > 1 or "metadata" not in config.process_roles:
         raise DataFolderError(
-            "set cluster.id to the same value on every node of the cluster. To add a metadata node "
-            "to a running cluster, pass --join"
+            "to add a metadata node to an existing cluster, pass --join. Otherwise, set cluster.id "
+            "to the same value on every node"
         )
     return new_cluster_id()
 

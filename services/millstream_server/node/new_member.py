@@ -77,6 +77,12 @@ async def _ask(
     dial = dial_of(config)
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + retry_s
+    own = {one: address for one, address in config.voters.items() if one == config.node_id}
+    if own and await report_voters(own, dial):
+        raise DataFolderError(
+            f"node {config.node_id} is already running at {own[config.node_id]}: give the new "
+            "node another node.id"
+        )
     while True:
         others = without(await find_voters(config, report_voters, dial), config.node_id)
         # In this order, because the reports must be newer than the entry.
@@ -86,7 +92,8 @@ async def _ask(
             if not reports:
                 raise NotRecoverable(
                     f"no metadata node responds at {', '.join(others.values())}. Check the "
-                    "addresses, and that this node has the cluster's tls.* settings or "
+                    "addresses, that those nodes do not listen only on loopback (docs/growing.md), "
+                    "and that this node has the cluster's tls.* settings or "
                     "cluster.secret.file"
                 )
             point = joining_point(config.node_id, reports)

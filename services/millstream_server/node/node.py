@@ -253,7 +253,8 @@ class Node:
         if "metadata" in config.process_roles:
             raise NodeStartError(
                 f"{self._folder.path} is not formatted: if this node is new, run "
-                "'millstream format' once; if it had data, its disk is not mounted or was lost; if "
+                "'millstream format' once, with --join if the cluster already exists; "
+                "if it had data, its disk is not mounted or was lost; if "
                 f"it was lost, {REPLACE_DISK}"
             )
         if not config.cluster_id:

@@ -18,9 +18,15 @@ def test_stored_addresses_replace_the_configured_ones():
     assert AddressBook(1, OUTDATED, "a:1").resolve(STORED, {}) == STORED
 
 
-def test_a_node_that_was_given_a_new_address_prefers_its_settings():
+def test_a_node_that_was_given_a_new_address_also_tries_the_configured_addresses_of_others():
     book = AddressBook(1, {1: "new-a:1", 2: "new-b:1"}, "new-a:1")
-    assert book.resolve(STORED, {}).voters == {1: "new-a:1", 2: "new-b:1", 3: "c:1"}
+    assert book.routes(STORED, {}) == {2: Route("b:1", False, "new-b:1"), 3: Route("c:1", False)}
+    assert book.routes(STORED, {2: Announcement("b:1", 40)})[2] == Route("b:1", False)
+
+
+def test_such_a_node_does_not_spread_addresses_from_its_settings_which_may_be_outdated():
+    book = AddressBook(1, {2: "old:1"}, "new-a:1")
+    assert book.resolve(STORED, {}).voters == {1: "new-a:1", 2: "b:1", 3: "c:1"}
 
 
 def test_a_node_that_advertises_another_name_than_its_entry_has_not_moved():

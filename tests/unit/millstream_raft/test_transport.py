@@ -156,7 +156,7 @@ async def test_stopped_node_accepts_no_messages(receiver):
 def make_link(address: str, heard: Heard, **changes) -> Link:
     greeting = hello(**changes).hello
     config = RaftConfig(reconnect_pause_ms=10)
-    return Link(1, address, lambda: greeting, heard, config, lambda _, address: Channel(address))
+    return Link(1, [address], lambda: greeting, heard, config, lambda _, address: Channel(address))
 
 
 async def test_link_delivers_in_order(receiver):

@@ -204,6 +204,11 @@ def format_(
         invocation.output.note(
             "Start the node, and keep the other metadata nodes running until it is ready."
         )
+    elif not join and "metadata" in loaded.config.process_roles and len(loaded.config.voters) > 1:
+        invocation.output.note(
+            "The node is one of the cluster's initial voters. If it should be added to a cluster "
+            "that was formed without it, delete the folder, and pass --join."
+        )
     if join:
         invocation.output.note(
             "Start the node, and then add it with 'millstream metadata quorum add "

@@ -6,6 +6,8 @@ from millstream_server.local_cluster.formatting import format_data_folder
 from millstream_server.node.config_sources import LoadedConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.format import AlreadyFormattedError
+from millstream_server.node.voters_file import VotersFile
+from millstream_server.runtime.system.production import SystemFiles
 
 
 def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
@@ -14,6 +16,12 @@ def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
     from millstream_server.node.run import run_node
 
     config = loaded.config
+    stored = VotersFile(config.data_dir, SystemFiles()).read()
+    if stored and stored.voters.keys() != {config.node_id} and not config.voters:
+        raise CommandError(
+            f"{config.data_dir} now belongs to a cluster of several nodes: start this node with "
+            "`millstream serve --config FILE` (docs/growing.md)"
+        )
     try:
         format_data_folder(config)
     except AlreadyFormattedError:

@@ -222,3 +222,12 @@ async def test_a_call_that_is_closed_with_its_event_loop_awaits_nothing() -> Non
     call.close()  # raises RuntimeError if the coroutine awaits
     released.set()
     await channels.close()
+
+
+async def test_a_call_that_its_channel_cancels_fails_without_cancelling_the_caller() -> None:
+    async def cancelled() -> None:
+        raise asyncio.CancelledError
+
+    _, client = client_of("127.0.0.1:1")
+    with pytest.raises(ServiceError, match="was replaced"):
+        await client.while_active("127.0.0.1:1", cancelled())

@@ -172,3 +172,14 @@ async def test_a_node_stops_if_the_metadata_version_is_too_new_for_it() -> None:
         async with following((server,), stop) as (followed, _):
             assert "upgrade this node" in await asyncio.wait_for(reason, 60)
             assert followed.image.version == 0
+
+
+async def test_following_continues_after_the_channel_was_closed() -> None:
+    made = history(1)
+    async with image_servers(1) as (server,):
+        server.image = made[0]
+        async with following((server,)) as (followed, follower):
+            await followed.wait_for_version(made[0].version, 30_000)
+            server.image = made[1]
+            await follower._channels.close()  # as when the node gets another address
+            await followed.wait_for_version(made[1].version, 30_000)

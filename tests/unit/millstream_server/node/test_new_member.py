@@ -68,6 +68,7 @@ async def test_the_folder_of_a_broker_can_join_only_its_own_cluster(tmp_path):
         ({}, {"running": {"b:1": replace(LEADER, leader_id=2, membership=None)}}, "upgrade"),
         ({}, {"running": {**RUNNING, "c:1": replace(LEADER, commit_index=29)}}, "are changing"),
         ({"node_id": 2, "controller_quorum_voters": "3@c:1"}, {}, "already a member"),
+        ({"node_id": 2}, {}, "node 2 is already running at b:1"),
     ],
 )
 async def test_nothing_is_written_if_the_node_cannot_join(tmp_path, keys, arguments, message):
