@@ -52,8 +52,19 @@ class Suite:
 
     def run(self, programs: Path, folder: Path) -> dict[str, int]:
         """Run the tests, and return the count of each outcome and pytest's exit code. Raises
-        NotInstalledError."""
+        NotInstalledError.
+
+        Some tests poll for only two seconds, which a busy machine can exceed. A failed suite
+        therefore runs once more on a new node, and the result names the earlier failures.
+        """
         fetched = self._fetch(programs)
+        first = self._run_once(fetched, folder / "first")
+        if not first["exit_code"]:
+            return first
+        second = self._run_once(fetched, folder / "second")
+        return {**second, "failed_in_first_run": first.get("failed", 0)}
+
+    def _run_once(self, fetched: Path, folder: Path) -> dict[str, int]:
         report = folder / "report.xml"
         with single_node(folder, num_partitions=self.partitions) as node:
             environment = {

@@ -152,9 +152,7 @@ def main(folder: Path, stored_path: str = "") -> None:
             assert [one.node_id for one in admin.describe_quorum().nodes] == [1, 2, 3]
         machines.lose(ADDRESSES[1])
         if stored_path:
-            up = (
-                "timeout 50 millstream up 2>&1 | grep 'millstream serve'; test ${PIPESTATUS[1]} = 0"
-            )
+            up = "! millstream up 2>error && grep 'millstream serve' error"
             machines[ADDRESSES[1]].check(typed(up))
         for flow in flows:
             flow()
