@@ -342,6 +342,11 @@ class ClusterCache:
         node = self.nodes.get(node_id)
         return node is not None and not node.fenced
 
+    def has_moved(self, node_id: int, address: str) -> bool:
+        """True if the node is registered with an address other than this one."""
+        node = self.nodes.get(node_id)
+        return node is not None and node.address != address
+
     def brokers(self) -> list[NodeInfo]:
         """Return the brokers that are not fenced."""
         return [node for node in self.nodes.values() if node.is_broker and not node.fenced]

@@ -201,6 +201,7 @@ class ConsumerCore:
         """Apply newer metadata."""
         if change.restored:
             self._restart_after_restore(now_ms)
+        self._leave_former_addresses(now_ms)
         self.fetcher.leaders_changed(now_ms, self._find_source)
         if self.subscription.mode is Mode.ASSIGNED:
             self._find_topic_ids(now_ms)
@@ -214,6 +215,16 @@ class ConsumerCore:
                 self.subscription.seen_topics.discard(topic.name)
             self._read_all(now_ms)
         self._changed = True
+
+    def _leave_former_addresses(self, now_ms: int) -> None:
+        """Close the fetch streams of nodes whose address has changed.
+
+        Another node may have the former address now, and would keep the stream open.
+        """
+        for stream_id, session in list(self._fetch_streams.items()):
+            if self._cluster.has_moved(session.node_id, session.address):
+                self._effects.append(CloseFetch(stream_id))
+                self.fetch_broken(stream_id, now_ms)
 
     def _restart_after_restore(self, now_ms: int) -> None:
         """Drop all positions, buffered records and pending commits.
@@ -526,8 +537,8 @@ class ConsumerCore:
             self._stream_count += 1
             self.fetcher.opened(session, self._stream_count)
             self._fetch_streams[self._stream_count] = session
-            address = self._cluster.nodes[session.node_id].address
-            self._effects.append(OpenFetch(self._stream_count, address))
+            session.address = self._cluster.nodes[session.node_id].address
+            self._effects.append(OpenFetch(self._stream_count, session.address))
         for session in self.fetcher.idle_sessions(now_ms):
             if session.stream_id is not None:
                 self._fetch_streams.pop(session.stream_id, None)

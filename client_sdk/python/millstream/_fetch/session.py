@@ -52,6 +52,8 @@ class FetchSession:
         self.limits = limits
         # The id of the open stream, or None if it is closed.
         self.stream_id: int | None = None
+        # The address to which the owner has opened the last stream.
+        self.address = ""
         # Bytes granted and not pushed yet.
         self.outstanding = 0
         # Bytes pushed and not consumed yet. They still count after the stream breaks.

@@ -225,6 +225,9 @@ class Dispatcher:
         self._scheduled = False
         sender = self._sender
         now_ms = self._client.now_ms()
+        if sender.moved:
+            drained = sender.drained_moved_nodes(now_ms - OVERDUE_MS)
+            self._end_streams(drained, UnavailableError, "the leader's address has changed")
         calls = sender.collect(now_ms)
         if self._tick_timer is None and self._accumulator.active:
             self._tick_timer = self.loop.call_later(self._core.timeout_check_ms / 1000, self._tick)
@@ -310,6 +313,10 @@ class Dispatcher:
         self._sender.on_cluster_change(change)
         if change.restored:
             self._end_streams(list(self._streams), UnavailableError, _RESTORED)
+        # Another node may have the former address now, and would keep the stream open.
+        for node_id, stream in self._streams.items():
+            if self._client.cluster.has_moved(node_id, stream.address):
+                self._sender.moved.add(node_id)
         self._leave_deposed_leaders()
         self.schedule()
 

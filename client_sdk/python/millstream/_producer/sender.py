@@ -79,6 +79,8 @@ class Sender:
         self._last_correlation_id = 0
         # Requests in flight by correlation id, oldest first.
         self._calls: dict[int, ProduceCall] = {}
+        # Nodes whose stream goes to a former address. They get no requests until it is closed.
+        self.moved: set[int] = set()
         self.identity = ProducerIdentity()
         # True if a new producer epoch must begin before any new batch is sent.
         self.new_epoch_due = False
@@ -131,7 +133,7 @@ class Sender:
             self.fail_queue(queue, _lost_partition(queue))  # appended during the change
             return
         leader_id = queue.leader_id
-        if leader_id is None or leader_id not in self._cluster.nodes:
+        if leader_id is None or leader_id not in self._cluster.nodes or leader_id in self.moved:
             return
         of_node = calls.setdefault(leader_id, [])
         at = 0
@@ -263,6 +265,7 @@ class Sender:
 
     def on_broken(self, node_id: int, error: MillstreamError, now_ms: int) -> None:
         """Handle a broken stream. Its batches in flight may or may not have been appended."""
+        self.moved.discard(node_id)
         for call in [call for call in self._calls.values() if call.node_id == node_id]:
             del self._calls[call.correlation_id]
             for queue, batch in call.waiting.values():
@@ -404,6 +407,14 @@ class Sender:
             )
         }
         return sorted(deposed)
+
+    def drained_moved_nodes(self, overdue_ms: int) -> list[int]:
+        """Return the moved nodes with no request in flight that was sent after ``overdue_ms``.
+
+        The former address may still reach the same node, whose response prevents a duplicate.
+        """
+        awaited = {call.node_id for call in self._calls.values() if call.sent_ms > overdue_ms}
+        return sorted(self.moved - awaited)
 
     def abandon(self, queue: PartitionQueue, batch: Batch, error: MillstreamError) -> None:
         """Report a batch as failed to the application.

@@ -28,6 +28,7 @@ class ProduceStream:
         on_response: Callable[[ProduceResponse], None],
         on_broken: "Callable[[ProduceStream, MillstreamError], None]",
     ) -> None:
+        self.address = address
         self._on_response = on_response
         self._on_broken = on_broken
         self._requests = RequestQueue(on_written)
