@@ -199,7 +199,11 @@ class BrokerApp:
         self.replicas = Replicas(context)
         self.appender = Appender(self.replicas)
         self._followed = FollowedPartitions(
-            context, self._identity.cluster_id, self._leader_stub, self._random
+            context,
+            self._identity.cluster_id,
+            self._leader_stub,
+            self._peers.disconnect,
+            self._random,
         )
         self._keeper = InSyncKeeper(self.replicas)
         self._leader = Leader(self.replicas, self._identity.cluster_id, self._keeper)

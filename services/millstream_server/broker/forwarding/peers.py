@@ -45,6 +45,10 @@ class Peers:
         """Stub of a broker that reports its usage. Raises as ``stub`` does."""
         return usage_pb_grpc.UsageServiceStub(self._channels.to(node_id, _address(image, node_id)))
 
+    def disconnect(self, node_id: int) -> None:
+        """Close the connection to a broker. The next call opens a new connection."""
+        self._channels.discard(node_id)
+
     async def close(self) -> None:
         """Close the connections; calls in flight fail."""
         await self._channels.close()

@@ -8,18 +8,24 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.bulk_writes import BulkWrites
 from millstream_server.broker.replication.followed_partition import FollowedPartition
-from millstream_server.broker.replication.leader_link import Connect, LeaderLink
+from millstream_server.broker.replication.leader_link import Connect, Disconnect, LeaderLink
 
 
 class FollowedPartitions:
     """All partitions that this broker follows. All methods run on the event loop."""
 
     def __init__(
-        self, context: BrokerContext, cluster_id: str, connect: Connect, random: Random
+        self,
+        context: BrokerContext,
+        cluster_id: str,
+        connect: Connect,
+        disconnect: Disconnect,
+        random: Random,
     ) -> None:
         self._context = context
         self._cluster_id = cluster_id
         self._connect = connect
+        self._disconnect = disconnect
         self._random = random
         self._bulk_writes = BulkWrites(context.clock)
         self._links: dict[int, LeaderLink] = {}
@@ -63,7 +69,12 @@ class FollowedPartitions:
         link = self._links.get(leader_id)
         if link is None:
             link = self._links[leader_id] = LeaderLink(
-                leader_id, self._context, self._cluster_id, self._connect, self._random
+                leader_id,
+                self._context,
+                self._cluster_id,
+                self._connect,
+                self._disconnect,
+                self._random,
             )
         return link
 

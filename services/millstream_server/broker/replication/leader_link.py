@@ -27,8 +27,11 @@ _RETRY_FIRST_S = 0.02
 _RETRY_MAX_S = 1.0
 # The most positions per message, which keeps a message far below the size limit.
 _POSITIONS_MAX = 2_000
+# The reasons with which a node rejects a hello that is meant for another node.
+_WRONG_NODE = frozenset({Reason.INVALID_REQUEST, Reason.CLUSTER_MISMATCH})
 
 Connect = Callable[[int], "pb_grpc.ReplicationServiceAsyncStub"]
+Disconnect = Callable[[int], None]
 
 
 class LeaderLink:
@@ -41,13 +44,16 @@ class LeaderLink:
         context: BrokerContext,
         cluster_id: str,
         connect: Connect,
+        disconnect: Disconnect,
         random: Random,
     ) -> None:
-        """``connect`` returns a node's stub, or raises ServiceError if its address is unknown."""
+        """``connect`` returns a node's stub, or raises ServiceError if its address is unknown.
+        ``disconnect`` closes the connection that the node's stubs use."""
         self.leader_id = leader_id
         self._context = context
         self._cluster_id = cluster_id
         self._connect = connect
+        self._close_connection = disconnect
         self._random = random
         self._followed: dict[tuple[bytes, int], FollowedPartition] = {}
         self._connected = False
@@ -143,7 +149,12 @@ class LeaderLink:
                 await self._hold_session()
                 reason = "the leader closed the session"
             except (grpc.aio.AioRpcError, ServiceError) as error:
-                reason = str(error if isinstance(error, ServiceError) else error_of(error))
+                failure = error if isinstance(error, ServiceError) else error_of(error)
+                reason = str(failure)
+                if not self._connected and failure.reason in _WRONG_NODE:
+                    # An outdated DNS record can lead to the node that now has the leader's former
+                    # IP address. Only a new connection resolves the name again.
+                    self._close_connection(self.leader_id)
             except Exception as error:  # noqa: BLE001 - a bad response must not stop replication
                 _log.exception("copying from a leader failed", leader_id=self.leader_id)
                 reason = type(error).__name__

@@ -96,6 +96,12 @@ class NodeChannels:
         self._channels[node_id] = opened
         return opened.channel
 
+    def discard(self, node_id: int) -> None:
+        """Close the channel to a node, so that the next call resolves its host name again."""
+        opened = self._channels.pop(node_id, None)
+        if opened is not None:
+            self._close(opened.channel)
+
     def _fails(self, opened: _Opened, now_s: float) -> bool:
         """True if there is no connection although there was time to establish one."""
         state = opened.channel.get_state()
