@@ -3,7 +3,7 @@
 Like ``decide.py``, this module has only pure functions.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from millstream_metadata.decide_version import supported_version
 from millstream_metadata.image import Image, NodeState
@@ -19,6 +19,8 @@ Commands = tuple[command_pb.MetadataCommand, ...]
 CUT_LOGS_MAX = 10_000
 # Numbers of ``millstream.v1.NodeRole``.
 ROLE_NAMES = {1: "broker", 2: "metadata", 3: "coordinator"}
+# These hosts identify no machine, so several nodes may advertise them with the same port.
+_UNSPECIFIC_HOSTS = frozenset({"", "0.0.0.0", "::"})
 
 
 def decide_registration(
@@ -27,11 +29,14 @@ def decide_registration(
     *,
     predecessor_is_dead: bool,
     session_timeout_ms: int,
+    accepted: Iterable[pb.Registration] = (),
 ) -> Commands:
     """The commands that register a node; none if this incarnation is registered already.
 
     If another incarnation is still in its session, it is fenced first if it is known to be dead.
-    Otherwise the registration is rejected with NODE_ID_IN_USE (invariant 3, node sessions). Raises
+    Otherwise the registration is rejected with NODE_ID_IN_USE (invariant 3, node sessions). The
+    same applies if another running node advertises the same address. ``accepted`` has the
+    registrations of running nodes that the image may still lack or show as fenced. Raises
     ServiceError.
     """
     if registration.cluster_id != image.cluster_id:
@@ -61,6 +66,7 @@ def decide_registration(
                 f"{known.address} until that node's session ends",
             )
         commands.append(fence(known))
+    _check_address(image, registration, accepted)
     # The command has to fit into an entry. If too many logs were truncated, none is named, and the
     # node registers without proof, so that all of its replicas leave the ISR and the ELR.
     tells_all = len(registration.cut_logs) <= CUT_LOGS_MAX
@@ -93,6 +99,27 @@ def decide_registration(
         )
     )
     return (*commands, *decide_listeners(image, registration))
+
+
+def _check_address(
+    image: Image, registration: pb.Registration, accepted: Iterable[pb.Registration]
+) -> None:
+    host, port = registration.host.lower(), registration.port
+    if host in _UNSPECIFIC_HOSTS or not port:
+        return
+    running: list[NodeState | pb.Registration] = [*accepted]
+    running += (node for node in image.nodes.values() if not node.fenced)
+    for other in running:
+        is_same = (other.host.lower(), other.port) == (host, port)
+        if is_same and other.node_id != registration.node_id:
+            address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+            # With this reason, every release retries for a session timeout, and then exits. The
+            # address of a dead node is free by then.
+            raise ServiceError(
+                Reason.NODE_ID_IN_USE,
+                f"node {registration.node_id} advertises {address}, but node {other.node_id} is "
+                "running with that address: give each node its own advertised.listeners",
+            )
 
 
 def decide_listeners(image: Image, registration: pb.Registration) -> Commands:

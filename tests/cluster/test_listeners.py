@@ -12,9 +12,11 @@ from millstream import Admin, Consumer, NewTopic, Producer, search
 from millstream.testing import Cluster
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
+from tests.cluster.machines.network import run_story
 from tests.cluster.port_mappings import PortMappings
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.reading import until
+from tests.programs import installed
 from tools.embedded_node import EmbeddedNode
 
 pytestmark = pytest.mark.slow
@@ -170,6 +172,11 @@ def test_inside_and_outside_clients_get_their_own_addresses_across_a_failover(th
     received = b"\n".join(map(bytes, three.mappings.received))
     assert b"localhost" in received
     assert b"127.0.0.1" not in received
+
+
+def test_the_manual_leads_to_a_first_user_who_logs_in_from_another_machine(tmp_path):
+    installed("openssl", "openssl")
+    run_story("first_user", str(tmp_path))
 
 
 def test_the_sdk_of_the_last_release_works_through_a_named_listener(tmp_path):

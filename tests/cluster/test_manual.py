@@ -55,6 +55,7 @@ WITH_ONE_NODE = (
 RUN_ELSEWHERE = {
     "growing.md": "test_growth.py",
     "kafka-frameworks.md": "make ecosystem",
+    "listeners.md": "test_listeners.py",
     "logging-recipes.md": "test_logging_recipes.py",
     "migrating-from-kafka.md": "make migration",
     "quorum.md": "test_quorum_changes.py",

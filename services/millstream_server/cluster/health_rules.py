@@ -19,6 +19,9 @@ _EXAMPLES_MAX = 3
 
 #: A part of the finding about brokers on one host.
 SHARE_A_HOST = "share a host"
+#: A part of the finding about nodes that lack a named listener.
+MISSING_LISTENER = "missing the listener"
+_SILENT = "not responding: check the process, the network and advertised.listeners"
 
 
 class Severity(IntEnum):
@@ -50,6 +53,8 @@ class NodeFacts(NamedTuple):
     host: str = ""
     rack: str = ""
     decommissioning: bool = False
+    #: For each port of a named listener, the listener's name and the setting that defines the port.
+    named_ports: Collection[tuple[str, str]] = ()
 
 
 class PartitionFacts(NamedTuple):
@@ -81,7 +86,7 @@ class ClusterFacts(NamedTuple):
     disconnected_voter_ids: Collection[int]
     #: Why a broker rejects writes, by node id.
     disk_problems: Mapping[int, str]
-    #: The brokers that did not respond.
+    #: The brokers that did not respond at their advertised addresses.
     silent_broker_ids: Collection[int] = ()
     #: Empty if the quorum did not respond.
     voter_ids: Collection[int] = ()
@@ -96,7 +101,7 @@ def find_problems(
     partitions = facts.partitions
     return [
         *_check_nodes(facts.nodes),
-        *_warn(set(facts.silent_broker_ids) - down, "broker", "not responding"),
+        *_warn(set(facts.silent_broker_ids) - down, "broker", _SILENT),
         *_check_quorum(facts, down),
         *(
             Finding(Severity.CRITICAL, f"broker {node_id} rejects writes: {reason}", (node_id,))
@@ -121,6 +126,7 @@ def find_problems(
             may_name,
         ),
         *_check_voters(facts),
+        *_check_listeners([node for node in facts.nodes if not node.fenced]),
         *_check_layout(facts, may_name),
     ]
 
@@ -170,6 +176,21 @@ def _check_voters(facts: ClusterFacts) -> list[Finding]:
     if len(facts.voter_ids) == 2:
         text = "the metadata quorum has two voters, and stops if either fails: add a third"
         findings.append(Finding(Severity.WARNING, text))
+    return [finding._replace(advisory=True) for finding in findings]
+
+
+def _check_listeners(running: Sequence[NodeFacts]) -> list[Finding]:
+    """The clients of a listener cannot use the partitions and groups of a node that lacks it."""
+    ports = sorted({port for node in running for port in node.named_ports})
+    lacking: dict[tuple[str, tuple[int, ...]], list[str]] = {}
+    for name, setting in ports:
+        node_ids = tuple(one.node_id for one in running if (name, setting) not in one.named_ports)
+        lacking.setdefault((name, node_ids), []).append(setting)
+    findings = []
+    for (name, node_ids), settings in lacking.items():
+        remedy = f"add it to {' and '.join(settings)}, and restart"
+        state = f"{MISSING_LISTENER} {name}, which other nodes have: {remedy}"
+        findings += _warn(node_ids, "node", state)
     return [finding._replace(advisory=True) for finding in findings]
 
 

@@ -99,7 +99,8 @@ class NodePlane(MetadataPlane, Protocol):
         """The node epoch, once this node's own image has its registration and it is not fenced.
 
         Raises ServiceError TIMED_OUT, or the reason why the registration was rejected:
-        NODE_ID_IN_USE or CLUSTER_MISMATCH.
+        NODE_ID_IN_USE (also for its address) or CLUSTER_MISMATCH. The timeout restarts at the first
+        rejection.
         """
 
     async def drain(self, *, timeout_ms: int) -> bool:

@@ -161,6 +161,7 @@ class ClusterView:
         """See ``NodePlane``."""
         session = self._own_session()
         deadline_ms = self._clock.monotonic_ms() + self._timeout_ms(timeout_ms)
+        was_refused = False
         while True:
             node = self.image.node(self._identity.node_id)
             if (
@@ -173,6 +174,10 @@ class ClusterView:
             refusal = session.refusal
             if refusal is not None and refusal.reason == Reason.CLUSTER_MISMATCH:
                 raise refusal
+            if refusal is not None and not was_refused:
+                # A controller that has just been elected grants dead nodes a whole new session.
+                was_refused = True
+                deadline_ms = self._clock.monotonic_ms() + self._timeout_ms(timeout_ms)
             if self._clock.monotonic_ms() >= deadline_ms:
                 raise refusal or ServiceError(
                     Reason.TIMED_OUT, "the node could not register in time: no active controller"

@@ -103,6 +103,8 @@ class NodeLiveness:
         self._idle = IdleSessions(config.request_session_idle_ms)
         self._idle_checked_ms = clock.monotonic_ms()
         self._streams: dict[int, NodeSessionStream] = {}
+        # The registrations that are being committed, and have no stream yet.
+        self._registering: list[pb.Registration] = []
         # Sessions whose fence command was proposed and may still be committed. They are not
         # renewed, regardless of the order in which the quorum commits (invariant 3, node sessions).
         self._ending: set[_Session] = set()
@@ -151,8 +153,10 @@ class NodeLiveness:
             registration,
             predecessor_is_dead=self._predecessor_is_dead(registration),
             session_timeout_ms=self._timeout_ms(registration),
+            accepted=[*self._registering, *(one.registration for one in self._streams.values())],
         )
         if commands:
+            self._registering.append(registration)
             try:
                 await self._controller.commit(commands)
             except ServiceError:
@@ -160,6 +164,8 @@ class NodeLiveness:
                     raise
                 # A raise of the metadata version overtook the registration, so decide again.
                 return await self.register(registration)
+            finally:
+                self._registering.remove(registration)
         else:
             await self._controller.read_barrier()
         node = self._controller.image.node(registration.node_id)

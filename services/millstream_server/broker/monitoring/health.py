@@ -6,7 +6,7 @@ from operator import attrgetter
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
-from millstream_metadata.image import Image
+from millstream_metadata.image import Image, NodeState
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
     NodeFacts,
@@ -32,10 +32,7 @@ def cluster_facts(
 ) -> ClusterFacts:
     """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
     return ClusterFacts(
-        nodes=[
-            NodeFacts(one.node_id, one.roles, one.fenced, one.host, one.rack, one.decommissioning)
-            for one in image.nodes.values()
-        ],
+        nodes=[_node_facts(one) for one in image.nodes.values()],
         partitions=[
             PartitionFacts(
                 topic.name,
@@ -61,6 +58,14 @@ def cluster_facts(
         },
         silent_broker_ids=silent_broker_ids,
         voter_ids=[one.node_id for one in quorum.nodes],
+    )
+
+
+def _node_facts(node: NodeState) -> NodeFacts:
+    ports = [(one.name, "listeners") for one in node.listeners if one.port]
+    ports += [(one.name, "kafka.listener") for one in node.listeners if one.kafka_port]
+    return NodeFacts(
+        node.node_id, node.roles, node.fenced, node.host, node.rack, node.decommissioning, ports
     )
 
 

@@ -117,7 +117,9 @@ class MonitoringServicer:
         quorum, (disks, failures) = await asyncio.gather(
             self._describe_quorum(), ask_each(_brokers(image), ask)
         )
-        return cluster_facts(self._plane.image, quorum, disks, list(failures))
+        # Another broker responds if the advertised address is really that broker's.
+        own = {node_id: one for node_id, one in disks.items() if one.node_id == node_id}
+        return cluster_facts(self._plane.image, quorum, own, [*failures, *disks.keys() - own])
 
     async def _describe_quorum(self) -> DescribeQuorumResponse:
         try:

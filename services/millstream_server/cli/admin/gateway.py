@@ -45,14 +45,6 @@ def describe_brokers(admin: "Admin") -> list[dict[str, Any]]:
     return [{**broker.pop("node"), **broker} for broker in found]
 
 
-def disk_problems(admin: "Admin") -> dict[int, str]:
-    """Map the ID of each broker whose disk is full or has failed to the reason."""
-    # No topic can have this name, so the response lists no partitions.
-    found = admin.describe_log_dirs(topics=["/"])
-    reasons = {one.node_id: one.refusal or one.offline_reason for one in found}
-    return {node_id: reason for node_id, reason in reasons.items() if reason}
-
-
 def drain_broker(admin: "Admin", node_id: int) -> None:
     """Move partition leaders and groups away from a node. Raises UnknownNodeError."""
     admin.drain_broker(node_id)

@@ -4,7 +4,7 @@ The command line collects these documents itself, so it also works with nodes th
 `DescribeHealth`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -73,6 +73,7 @@ def assess(
     topics: Sequence[Mapping[str, Any]],
     quorum: Mapping[str, Any] | None,
     disk_problems: Mapping[int, str] | None = None,
+    silent_broker_ids: Collection[int] = (),
 ) -> Assessment:
     """Assess the documents that describe the cluster, all its topics and its metadata quorum.
 
@@ -112,6 +113,7 @@ def assess(
         disconnected_voter_ids=[one["nodeId"] for one in quorum["nodes"] if not one["connected"]],
         voter_ids=[one["nodeId"] for one in quorum["nodes"]],
         disk_problems=disk_problems or {},
+        silent_broker_ids=silent_broker_ids,
     )
     figures = {
         "brokers": sum("broker" in node.roles and not node.fenced for node in nodes),

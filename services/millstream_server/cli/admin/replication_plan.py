@@ -106,14 +106,17 @@ def plan_replication(
 
 
 def unavailable_brokers(
-    brokers: Sequence[Mapping[str, Any]], rejecting: Collection[int]
+    brokers: Sequence[Mapping[str, Any]], rejecting: Collection[int], silent: Collection[int] = ()
 ) -> dict[int, str]:
-    """Map each broker whose replicas cannot join the ISR to its state. The disks of the brokers in
-    ``rejecting`` are full or have failed."""
+    """Map each broker that cannot join the ISR, or that this client cannot reach, to its state.
+    The disks of the brokers in ``rejecting`` are full or have failed."""
     states = dict.fromkeys(rejecting, "rejecting writes")
+    states |= dict.fromkeys(silent, "not responding at the address in advertised.listeners")
     for broker in brokers:
         if broker["fenced"] or broker["shuttingDown"]:
             states[broker["nodeId"]] = "down" if broker["fenced"] else "drained or stopping"
+        elif not broker["port"]:
+            states[broker["nodeId"]] = "missing this client's listener"
     return states
 
 

@@ -1,14 +1,14 @@
 """``millstream health``: one line and an exit code, in the format of Nagios plug-ins."""
 
-from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.broker_probe import probe_brokers
 from millstream_server.cli.admin.health_assessment import Assessment, assess, unreachable
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cluster.health_rules import SHARE_A_HOST, Finding, Severity
+from millstream_server.cluster.health_rules import MISSING_LISTENER, SHARE_A_HOST, Finding, Severity
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -51,6 +51,8 @@ def assess_cluster(invocation: Invocation) -> Assessment:
 
     try:
         with invocation.admin() as admin:
+            probe = probe_brokers(admin, gateway.describe_cluster(admin)["nodes"])
+            # The probe may have waited for a broker that has been fenced meanwhile.
             cluster = gateway.describe_cluster(admin)
             topics = gateway.list_topics(admin, include_internal=True)
             try:
@@ -59,26 +61,30 @@ def assess_cluster(invocation: Invocation) -> Assessment:
                 raise
             except MillstreamError:
                 quorum = None
-            try:
-                disks = gateway.disk_problems(admin)
-            except MillstreamError:
-                disks = {}  # a broker is down, which another finding reports
-            return _with_confirmed_hosts(assess(cluster, topics, quorum, disks), admin)
+            assessment = assess(cluster, topics, quorum, probe.disk_problems, probe.silent_ids)
+            return _with_all_listeners(assessment, admin)
     except PermissionDeniedError:
         raise
     except MillstreamError as error:
         return unreachable(sentence_of(error, invocation.bootstrap_servers))
 
 
-def _with_confirmed_hosts(assessment: Assessment, admin: "Admin") -> Assessment:
-    """Drop the findings about shared hosts that the brokers do not report themselves. Through a
-    named listener, brokers on different machines may have the same host."""
+def _with_all_listeners(assessment: Assessment, admin: "Admin") -> Assessment:
+    """Correct the assessment with the brokers' own findings, because a client sees only the
+    addresses of its listener. Through a named listener, brokers on different machines may have the
+    same host, and no listener shows which other listeners a node lacks."""
     from millstream import MillstreamError
 
-    shared = {one.text for one in assessment.findings if SHARE_A_HOST in one.text}
-    if shared:
-        with suppress(MillstreamError):  # brokers of 0.2.0 have neither the call nor such listeners
-            shared -= {one.text for one in admin.describe_health().findings}
-            kept = tuple(one for one in assessment.findings if one.text not in shared)
-            return replace(assessment, findings=kept)
-    return assessment
+    try:
+        reported = {one.text: one.node_ids for one in admin.describe_health().findings}
+    except MillstreamError:  # Brokers of 0.2.0 have neither the call nor named listeners.
+        return assessment
+    findings = [
+        one for one in assessment.findings if SHARE_A_HOST not in one.text or one.text in reported
+    ]
+    findings += (
+        Finding(Severity.WARNING, text, node_ids, advisory=True)
+        for text, node_ids in reported.items()
+        if MISSING_LISTENER in text
+    )
+    return replace(assessment, findings=tuple(findings))

@@ -89,8 +89,9 @@ def set_(
             warn_if_unknown(invocation.output, admin, entity.user)
     if mode == "off" and entity.user not in (None, "ANONYMOUS"):
         invocation.output.note(
-            "warning: the node does not check credentials (authentication.mode=off), so all "
-            "clients without a certificate count as the user ANONYMOUS"
+            "warning: the listener that this command used does not check credentials "
+            "(authentication.mode=off), so its clients without a certificate count as the user "
+            "ANONYMOUS"
         )
 
 

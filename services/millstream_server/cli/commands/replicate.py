@@ -1,14 +1,14 @@
 """``millstream cluster replicate``: raise the replication factor of all topics."""
 
 import time
-from collections.abc import Collection, Mapping
-from contextlib import suppress
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
 
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.broker_probe import probe_brokers
 from millstream_server.cli.admin.replication_plan import (
     ReplicationPlan,
     obstacles,
@@ -20,6 +20,7 @@ from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.records.positions import PartitionId
+from millstream_server.cluster.health_rules import nodes_are
 
 _COLUMNS = (
     Column("topic", "topic"),
@@ -31,6 +32,35 @@ _COLUMNS = (
 _MOVING_MAX = 200
 _WAIT_PERIOD_S = 0.5
 _REPORT_PERIOD_S = 10.0
+
+
+class _Brokers:
+    """The brokers of the cluster, as of the last ``refresh``."""
+
+    def __init__(self, admin: Any) -> None:
+        self._admin = admin
+        self._skipped: frozenset[int] = frozenset()
+        self.refresh()
+        # A request to a silent broker takes the whole timeout, so these are not asked again.
+        self._skipped = self._silent
+
+    def refresh(self) -> None:
+        """Fetch the brokers, and find out which are unavailable."""
+        self.all = gateway.describe_brokers(self._admin)
+        asked = [one for one in self.all if one["nodeId"] not in self._skipped]
+        probe = probe_brokers(self._admin, asked)
+        if probe.silent_ids:  # They may have been fenced meanwhile.
+            self.all = gateway.describe_brokers(self._admin)
+        self._silent = self._skipped | probe.silent_ids
+        self.unavailable = unavailable_brokers(self.all, probe.disk_problems, self._silent)
+
+    @property
+    def unreachable_ids(self) -> list[int]:
+        """The brokers that the controller would elect, although this client cannot reach them."""
+        running = (one for one in self.all if not one["fenced"] and not one["shuttingDown"])
+        return [
+            one["nodeId"] for one in running if one["nodeId"] in self._silent or not one["port"]
+        ]
 
 
 def replicate(
@@ -58,7 +88,8 @@ def replicate(
     with invocation.admin() as admin:
         if principal := gateway.restricted_principal(admin):
             output.note(f"only the topics that {principal} may describe are replicated")
-        plan = _plan(admin, factor)
+        brokers = _Brokers(admin)
+        plan = _plan(admin, brokers, factor)
         if plan.targets:
             verb = "would raise" if invocation.dry_run else "raising"
             output.note(f"{verb} {_partitions(plan.targets)} to {plan.factor} replicas")
@@ -66,39 +97,63 @@ def replicate(
             gateway.reassign(admin, {}, throttle, validate_only=invocation.dry_run)
         if not invocation.dry_run:
             try:
-                plan = _carry_out(invocation, admin, plan)
+                plan = _carry_out(invocation, admin, brokers, plan)
             except KeyboardInterrupt:
                 output.note("the reassignments that have started continue; run the command again")
                 raise
             _check_complete(admin, plan)
-            gateway.elect_leaders(admin, "preferred", None)
+            if not brokers.unreachable_ids:
+                gateway.elect_leaders(admin, "preferred", None)
     document = plan.document()
-    empty = "" if plan.blocked else f"Every topic already has {plan.factor} or more replicas."
+    empty = "" if plan.blocked else _nothing_to_raise(plan, brokers)
     if document["topics"] or empty or not output.for_people:
         output.show(document, Table(_COLUMNS, document["topics"], empty=empty))
     if throttle and not invocation.dry_run:
         output.note(
             "the throttle stays set; `millstream partition reassign --throttle 0` removes it"
         )
+    if lost := [
+        one["nodeId"] for one in brokers.all if one["fenced"] and not one["decommissioning"]
+    ]:
+        output.note(
+            f"{nodes_are(lost, 'broker')} down; if a machine is gone for good, `millstream broker "
+            f"decommission {'ID' if lost[1:] else lost[0]}` moves its replicas to other brokers"
+        )
     if plan.blocked:
         raise CommandError(
             f"{_partitions(plan.blocked)} cannot get {plan.factor} replicas, because "
             f"{plan.obstacle}; restore or decommission the broker, and run the command again"
         )
+    if obstacle := obstacles([brokers.unreachable_ids], brokers.unavailable):
+        raise CommandError(
+            f"no leadership can be moved, because {obstacle}; fix the broker, and run the command "
+            "again"
+        )
 
 
-def _plan(admin: Any, factor: int | None) -> ReplicationPlan:
-    brokers = gateway.describe_brokers(admin)
+def _nothing_to_raise(plan: ReplicationPlan, brokers: _Brokers) -> str:
+    if len(brokers.all) == 1:
+        return (
+            "Only one broker is registered, so no topic can get more replicas. Add brokers, and "
+            "run the command again."
+        )
+    replicas = "at least one replica" if plan.factor == 1 else f"{plan.factor} or more replicas"
+    return f"Every topic already has {replicas}."
+
+
+def _plan(admin: Any, brokers: _Brokers, factor: int | None) -> ReplicationPlan:
     return plan_replication(
         gateway.target_replicas(admin),
         gateway.reassignments(admin, ())["reassignments"],
-        brokers,
-        _unavailable(admin, brokers),
+        brokers.all,
+        brokers.unavailable,
         factor,
     )
 
 
-def _carry_out(invocation: Invocation, admin: Any, plan: ReplicationPlan) -> ReplicationPlan:
+def _carry_out(
+    invocation: Invocation, admin: Any, brokers: _Brokers, plan: ReplicationPlan
+) -> ReplicationPlan:
     """Start the reassignments in batches, wait until they have ended, and return what was done.
 
     Raises CommandError if the remaining ones have all been waiting for unavailable brokers for the
@@ -114,7 +169,8 @@ def _carry_out(invocation: Invocation, admin: Any, plan: ReplicationPlan) -> Rep
             if not left and not has_more:
                 return done
             progress.set(len(started) - len(left))
-            unavailable = _unavailable(admin, gateway.describe_brokers(admin))
+            brokers.refresh()
+            unavailable = brokers.unavailable
             obstacle = obstacles(left.values(), unavailable)
             active = sum(unavailable.keys().isdisjoint(ids) for ids in left.values())
             now_s = time.monotonic()
@@ -130,23 +186,25 @@ def _carry_out(invocation: Invocation, admin: Any, plan: ReplicationPlan) -> Rep
                 state = f"{len(started) - len(left)} of {total} partitions are replicated"
                 output.note(f"{state}; {obstacle}" if obstacle else state)
             if has_more and active <= _MOVING_MAX // 2:
-                done, has_more = _start_batch(admin, done, _MOVING_MAX - active)
+                done, has_more = _start_batch(admin, brokers, done, _MOVING_MAX - active)
             time.sleep(_WAIT_PERIOD_S)
 
 
-def _start_batch(admin: Any, done: ReplicationPlan, count: int) -> tuple[ReplicationPlan, bool]:
+def _start_batch(
+    admin: Any, brokers: _Brokers, done: ReplicationPlan, count: int
+) -> tuple[ReplicationPlan, bool]:
     """Start up to ``count`` more reassignments. Returns ``done`` with them, and whether there are
     more. Each batch is planned anew, because the cluster may have changed for hours."""
     from millstream import UnknownTopicError
 
-    plan = _plan(admin, done.factor)
+    plan = _plan(admin, brokers, done.factor)
     # A partition that was started and still needs replicas was cancelled by an operator.
     waiting = [(place, ids) for place, ids in plan.targets.items() if place not in done.targets]
     batch = dict(waiting[:count])
     try:
         gateway.reassign(admin, batch, None, validate_only=False)
     except UnknownTopicError:  # The next plan lacks the deleted topic.
-        return done.followed_by(_plan(admin, done.factor), {}), True
+        return done.followed_by(_plan(admin, brokers, done.factor), {}), True
     return done.followed_by(plan, batch), len(waiting) > count
 
 
@@ -157,15 +215,6 @@ def _moving(admin: Any, wanted: set[PartitionId]) -> dict[PartitionId, list[int]
         for one in gateway.reassignments(admin, ())["reassignments"]
         if (one["topic"], one["partition"]) in wanted
     }
-
-
-def _unavailable(admin: Any, brokers: list[dict[str, Any]]) -> Mapping[int, str]:
-    from millstream import MillstreamError
-
-    full: Collection[int] = ()
-    with suppress(MillstreamError):  # A broker that does not respond is fenced soon.
-        full = gateway.disk_problems(admin)
-    return unavailable_brokers(brokers, full)
 
 
 def _check_complete(admin: Any, plan: ReplicationPlan) -> None:

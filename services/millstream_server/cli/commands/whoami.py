@@ -24,6 +24,6 @@ def whoami(invocation: Invocation) -> None:
     invocation.output.show(document(caller), Table(_COLUMNS, [row]))
     if invocation.output.for_people:
         invocation.output.note(
-            f"the node has authentication.mode={caller.authentication_mode} and "
+            f"this listener has authentication.mode={caller.authentication_mode} and "
             f"authorization.mode={caller.authorization_mode}"
         )

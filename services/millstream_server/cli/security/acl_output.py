@@ -43,14 +43,17 @@ def warn_of_mistakes(output: Output, acls: Sequence["Acl"]) -> None:
 
 
 def warn_if_unauthenticated(output: Output, caller: "CallerInfo") -> None:
-    """Warn if the node ignores credentials, or does not require them."""
+    """Warn if the caller's listener ignores credentials, or does not require them."""
     mode = caller.authentication_mode
     if mode == "off":
-        output.note("warning: the node does not check credentials (authentication.mode=off)")
+        output.note(
+            "warning: the listener that this command used does not check credentials "
+            "(authentication.mode=off)"
+        )
     elif mode == "optional":
         output.note(
-            "warning: the node also accepts clients without credentials, as User:ANONYMOUS "
-            "(authentication.mode=optional)"
+            "warning: the listener that this command used also accepts clients without "
+            "credentials, as User:ANONYMOUS (authentication.mode=optional)"
         )
 
 

@@ -227,8 +227,10 @@ class SecurityServicer:
         if not self._guard.authenticator.is_private(caller):
             raise ServiceError(
                 Reason.PERMISSION_DENIED,
-                "passwords and tokens need TLS or a loopback connection, unless the node has "
-                "plaintext.credentials.allow=true",
+                "passwords and tokens need TLS, unless the client connects to an advertised "
+                f"loopback address, and this connection comes from {caller.host}: use a listener "
+                "with TLS (for the first user, log in there with the token in admin.token.file), "
+                "or set plaintext.credentials.allow=true on the nodes",
             )
 
     async def _newest_state(self) -> SecurityState:

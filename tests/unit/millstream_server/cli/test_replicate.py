@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream import UnknownTopicError
+from millstream import TimedOutError, UnknownTopicError
 from millstream._admin.types import BrokerInfo, PartitionReassignments, ReassignmentInfo
 from millstream._client.cluster import NodeInfo, PartitionInfo, TopicInfo
 from millstream_server.cli.commands import replicate
@@ -22,7 +22,10 @@ class FakeAdmin:
         self.replicas = {(topic, number): (1,) for topic in "abc" for number in range(150)}
         self.moving = {}
         self.listed = set()
+        self.broker_ids = (1, 2, 3)
         self.down = set()
+        self.silent = set()
+        self.ports = {}
         self.most_moving = 0
         self.elections = 0
         self.before_start = self.after_start = lambda: None
@@ -30,11 +33,22 @@ class FakeAdmin:
     def describe_caller(self):
         return SimpleNamespace(authorization_mode="off")
 
-    def describe_log_dirs(self, topics):
+    def describe_log_dirs(self, node_ids, topics):
+        if self.silent & set(node_ids):
+            raise TimedOutError("the call timed out")
         return []
 
     def describe_brokers(self):
-        nodes = (NodeInfo(one, "", 0, fenced=one in self.down) for one in (1, 2, 3))
+        nodes = (
+            NodeInfo(
+                one,
+                "",
+                self.ports.get(one, 9092),
+                roles=frozenset({"broker"}),
+                fenced=one in self.down,
+            )
+            for one in self.broker_ids
+        )
         return [BrokerInfo(node, 0, 0, 0) for node in nodes]
 
     def list_topics(self, include_internal):
@@ -79,8 +93,8 @@ def admin(monkeypatch):
 
 @pytest.fixture
 def run(capsys):
-    def command():
-        code = main(["cluster", "replicate", "--timeout", "1ms", "--format", "json"])
+    def command(output="json"):
+        code = main(["cluster", "replicate", "--timeout", "1ms", "--format", output])
         return code, *capsys.readouterr()
 
     return command
@@ -122,3 +136,33 @@ def test_a_broker_that_fails_meanwhile_is_named_and_a_second_run_finishes(admin,
     admin.after_start = lambda: None
     assert run()[0] == 0
     assert {len(ids) for ids in admin.replicas.values()} == {3}
+
+
+def test_a_broker_that_does_not_respond_gets_no_replica_and_no_leadership(admin, run):
+    admin.silent = {3}
+    code, _, err = run()
+    assert (code, admin.most_moving, admin.elections) == (1, 0, 0)
+    assert "because broker 3 is not responding at the address in advertised.listeners" in err
+
+
+def test_no_leadership_moves_to_a_replica_that_the_client_cannot_reach(admin, run):
+    admin.replicas = {("a", 0): (3, 2, 1)}
+    admin.ports = {3: 0}
+    code, _, err = run()
+    assert (code, admin.elections) == (1, 0)
+    assert "no leadership can be moved, because broker 3 is missing this client's listener" in err
+
+
+def test_a_single_broker_is_named_as_the_reason_why_nothing_is_raised(admin, run):
+    admin.broker_ids = (1,)
+    code, _, err = run("table")
+    assert (code, err.startswith("Only one broker is registered")) == (0, True), err
+
+
+def test_a_broker_that_is_down_gets_a_hint_even_if_nothing_needs_raising(admin, run):
+    admin.replicas, admin.down = {("a", 0): (1, 2, 3)}, {2}
+    code, _, err = run()
+    assert code == 0
+    assert (
+        "broker 2 is down; if a machine is gone for good, `millstream broker decommission 2`" in err
+    )

@@ -12,7 +12,12 @@ def brokers(count, **states):
     """``states`` names the brokers for which a flag is set, such as ``fenced={3}``."""
     flags = ("fenced", "shuttingDown", "decommissioning")
     return [
-        {"nodeId": one, "rack": "", **{flag: one in states.get(flag, ()) for flag in flags}}
+        {
+            "nodeId": one,
+            "rack": "",
+            "port": 9092,
+            **{flag: one in states.get(flag, ()) for flag in flags},
+        }
         for one in range(1, count + 1)
     ]
 

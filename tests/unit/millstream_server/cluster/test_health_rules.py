@@ -48,11 +48,27 @@ def test_problems_of_nodes_come_before_those_of_partitions():
         disk_problems={2: "the disk is full"},
     )
     assert texts(facts) == [
-        "broker 1 is not responding",
+        "broker 1 is not responding: check the process, the network and advertised.listeners",
         "metadata nodes 4 and 5 are not connected",
         "broker 2 rejects writes: the disk is full",
         "1 partition is under-replicated (logs:0)",
     ]
+
+
+def test_running_nodes_that_lack_a_port_of_a_named_listener_get_an_advisory_finding():
+    both = [("EXTERNAL", "listeners"), ("EXTERNAL", "kafka.listener")]
+    ports = {1: both, 2: both[:1], 3: []}
+    nodes = [NodeFacts(one, ALL_ROLES, False, named_ports=ports[one]) for one in ports]
+    lacks = "missing the listener EXTERNAL, which other nodes have: add it to"
+    assert texts(HEALTHY._replace(nodes=nodes)) == [
+        f"nodes 2 and 3 are {lacks} kafka.listener, and restart",
+        f"node 3 is {lacks} listeners, and restart",
+    ]
+    [finding] = find_problems(HEALTHY._replace(nodes=nodes[::2]))
+    assert finding.text == f"node 3 is {lacks} kafka.listener and listeners, and restart"
+    assert finding.advisory
+    down = [nodes[0], nodes[2]._replace(fenced=True)]
+    assert texts(HEALTHY._replace(nodes=down)) == ["node 3 is down"]
 
 
 def test_hidden_topics_are_counted_but_not_named():

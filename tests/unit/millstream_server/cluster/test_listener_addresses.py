@@ -14,6 +14,7 @@ from millstream.transport import Channel
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream_metadata.image import EMPTY_IMAGE
 from millstream_protocol.errors import ServiceError
+from millstream_server.cli.main import main
 from millstream_server.cluster.listener_addresses import quorum_for
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.network.ports import ReservedPorts
@@ -180,6 +181,19 @@ def test_a_node_that_lacks_the_listener_causes_clear_errors_until_it_restarts_wi
         assert waiting_record.result(120).offset == 0
         cluster.add_listener(COORDINATOR)
         until(lambda: coordinator_error() is None)
+
+
+def test_the_health_check_names_the_nodes_that_lack_a_listener_inside_and_outside(capsys):
+    with Growing(2) as cluster:
+        outside, _ = cluster.add_listener(FIRST_BROKER)
+
+        def is_reported(address):
+            code = main(["cluster", "health", "-b", address, "--format", "json"])
+            text = "nodes 1 and 3 are missing the listener EXTERNAL"
+            return text in capsys.readouterr().out and code == 0
+
+        until(lambda: is_reported(cluster.bootstrap_servers))
+        until(lambda: is_reported(outside))
 
 
 def test_below_metadata_version_4_a_named_listener_reports_why_it_does_not_work():

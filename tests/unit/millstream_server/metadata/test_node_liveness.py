@@ -150,6 +150,44 @@ async def test_a_restarted_node_with_the_same_directory_replaces_itself(
     assert bench.fenced(1)
 
 
+async def test_the_address_of_another_node_is_rejected_until_its_session_ends(
+    bench: ControllerBench,
+) -> None:
+    bench.liveness.closed(await bench.live(1), by_node=True)
+    message = r"node 2 advertises 127.0.0.1:9001, but node 1 is running .* advertised.listeners"
+    with pytest.raises(ServiceError, match=message):
+        await bench.register(2, port=9001)
+    assert bench.controller.image.node(2) is None
+    bench.clock.advance(3_000)
+    await bench.liveness.fence_expired()
+    stream, registered = await bench.register(2, port=9001)
+    await bench.beat(stream, registered.version)
+    assert not bench.fenced(2)
+
+
+async def test_only_one_of_the_nodes_that_start_together_gets_an_address(
+    bench: ControllerBench,
+) -> None:
+    first, second = await asyncio.gather(
+        bench.register(1), bench.register(2, port=9001), return_exceptions=True
+    )
+    assert isinstance(first, tuple)
+    assert "node 1 is running with that address" in str(second)
+    assert bench.fenced(1)
+    with pytest.raises(ServiceError, match="node 1 is running with that address"):
+        await bench.register(3, port=9001)
+
+
+@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+async def test_several_nodes_may_advertise_a_wildcard_address(
+    bench: ControllerBench, host: str
+) -> None:
+    for node_id in (1, 2):
+        stream, registered = await bench.register(node_id, host=host, port=9092)
+        await bench.beat(stream, registered.version)
+        assert not bench.fenced(node_id)
+
+
 async def test_the_port_does_not_prove_that_a_node_with_a_directory_is_dead(
     bench: ControllerBench,
 ) -> None:
