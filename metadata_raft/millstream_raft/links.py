@@ -32,7 +32,11 @@ class Links:
     def keep(self, routes: Mapping[int, Route]) -> None:
         """Keep a link for each of these routes, and close all other links."""
         for peer, (route, link) in list(self._links.items()):
-            if routes.get(peer) != route:
+            wanted = routes.get(peer)
+            # Closing a link withdraws this node's announcement, which changes the other node's
+            # route in turn. A link that already uses a wanted address therefore stays open.
+            is_same_kind = wanted is not None and wanted.is_response == route.is_response
+            if wanted is None or not (is_same_kind and link.adopt(wanted.addresses)):
                 del self._links[peer]
                 closing = asyncio.get_running_loop().create_task(link.stop())
                 self._closing.add(closing)
@@ -40,9 +44,8 @@ class Links:
         for peer, route in routes.items():
             if peer not in self._links:
                 hello = partial(self._hello, peer, route)
-                addresses = [one for one in (route.address, route.fallback) if one]
                 link = Link(
-                    peer, addresses, hello, self._events, self._config, self._channel_factory
+                    peer, route.addresses, hello, self._events, self._config, self._channel_factory
                 )
                 self._links[peer] = (route, link)
                 link.start()

@@ -8,7 +8,6 @@ cannot handle late or duplicate messages.
 """
 
 import asyncio
-import itertools
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
@@ -168,6 +167,13 @@ class Link:
         name = f"raft link to {self._peer_id}"
         self._task = asyncio.get_running_loop().create_task(self._run(), name=name)
 
+    def adopt(self, addresses: Sequence[str]) -> bool:
+        """Replace the addresses, if they include the one in use. Otherwise return False."""
+        if self._address not in addresses:
+            return False
+        self._addresses = addresses
+        return True
+
     async def stop(self) -> None:
         """Close the stream."""
         if self._task is not None:
@@ -180,8 +186,7 @@ class Link:
             self._queue.put(envelope)
 
     async def _run(self) -> None:
-        for address in itertools.cycle(self._addresses):
-            self._address = address
+        while True:
             # A new channel each time: it resolves the name at once, and does not keep a dead
             # connection.
             channel = self._channel_factory(self._peer_id, self._address)
@@ -197,6 +202,8 @@ class Link:
             finally:
                 await channel.close()
             await asyncio.sleep(self._config.reconnect_pause_ms / 1000)
+            following = self._addresses.index(self._address) + 1
+            self._address = self._addresses[following % len(self._addresses)]
 
     async def _reach(self, channel: grpc.aio.Channel) -> bool:
         try:

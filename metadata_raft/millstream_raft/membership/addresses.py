@@ -29,6 +29,11 @@ class Route(Struct, frozen=True):
     #: Another address, which is tried in turn with the first. Empty: none.
     fallback: str = ""
 
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """The addresses to try."""
+        return (self.address, self.fallback) if self.fallback else (self.address,)
+
 
 class AddressBook(Struct, frozen=True):
     """The addresses in one node's settings."""
