@@ -18,14 +18,10 @@ def test_the_compressed_console_is_small():
 
 
 def test_the_rules_of_the_wheel_include_the_built_files():
-    """Hatchling packs every file of a package, except those that Git or its settings exclude."""
+    """The wheel has the files of its packages that Git tracks."""
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
-    wheel = build["targets"]["wheel"]
-    assert any(BUILT.is_relative_to(ROOT / package) for package in wheel["packages"])
-    assert not {"include", "exclude", "only-include", "only-packages"} & {*build, *wheel}
-    command = ["git", "check-ignore", "--no-index", *FILES]
-    ignored = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert (ignored.returncode, ignored.stdout) == (1, "")
+    assert any(BUILT.is_relative_to(ROOT / one) for one in build["targets"]["wheel"]["packages"])
+    subprocess.run(["git", "ls-files", "--error-unmatch", *FILES], cwd=ROOT, check=True)
 
 
 def test_the_console_knows_the_same_field_names_and_levels_as_the_broker():

@@ -163,8 +163,9 @@ def test_a_running_confluent_kafka_producer_loses_access_with_its_credential(sec
     else:
         secured.set_password(user, "another password")
     until(lambda: producer.poll(0.05) is not None and is_rejected(errors))
-    producer.produce("logs", b"after")
-    assert producer.flush(0.2) == 1
+    producer.produce("logs", b"after", on_delivery=lambda error, _: results.append(error))
+    producer.flush(0.2)  # Its result also counts the errors that wait for their callback.
+    assert results == [None]
     producer.purge()
 
 

@@ -116,8 +116,17 @@ COMMANDS = {
     "change_security": built(pb.ChangeSecurity, acls=ACLS, removed_acls=ACLS),
     "raise_metadata_version": built(
         pb.RaiseMetadataVersion,
-        version=st.integers(0, 3),
+        version=st.integers(0, 4),
         expected_next_node_epoch=st.integers(3, 5),
+    ),
+    "set_node_listeners": built(
+        pb.SetNodeListeners,
+        node_id=NODES,
+        incarnation_id=ID16,
+        listeners=st.lists(
+            built(pb.ListenerRecord, name=st.sampled_from(["A", "B"]), port=st.integers(0, 2)),
+            max_size=2,
+        ),
     ),
     "take_producer_id": built(pb.TakeProducerId),
     "open_session": built(pb.OpenSession),
