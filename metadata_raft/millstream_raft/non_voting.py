@@ -34,7 +34,7 @@ def was_formatted_again(own: Membership, status: ConsensusStatus, peer_index: in
 
     This happens if ``format`` runs on an empty disk with outdated settings, and reaches no voter.
     An only voter writes the first change itself, so its log must have it. Any other initial voter
-    may lag behind, but with an empty log it cannot be told from a voter that lost its disk.
+    may lag behind, but with an empty log it looks like a voter that lost its disk.
     """
     if own.index or not peer_index or status.node_id not in own.voters or status.non_voting_until:
         return False

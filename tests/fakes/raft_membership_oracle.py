@@ -86,7 +86,7 @@ class MembershipOracle:
         #: The state at the last check of elections, which need not be repeated.
         self._checked: object = None
 
-    # What the schedule reports.
+    # The reports of the schedule.
 
     def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
         """A node ticked (no envelope) or received a message."""
@@ -122,7 +122,7 @@ class MembershipOracle:
         self._non_voting.add(node)
         self._stepped.add(node)
 
-    # What the logs say.
+    # Facts from the logs.
 
     def effective(self, node: int) -> Members:
         """Return the newest membership in a node's journal, snapshot or identity (section 4.1)."""

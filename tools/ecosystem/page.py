@@ -22,7 +22,7 @@ class Unsupported:
 
 @dataclass(frozen=True)
 class Section:
-    """What the page says about one framework."""
+    """The page's section about one framework."""
 
     example: str
     unsupported: tuple[Unsupported, ...]

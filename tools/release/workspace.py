@@ -60,7 +60,7 @@ def copy_tracked_files(root: Path, target: Path) -> None:
 
 @dataclass(frozen=True)
 class Workspace:
-    """What the builds and the checks of one release share."""
+    """The state that the builds and the checks of one release share."""
 
     folder: Path
     version: Version

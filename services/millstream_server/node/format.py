@@ -7,7 +7,8 @@ already has a log, formatting works only for a voter that has never taken part (
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 
 from millstream_raft.directory import PeerLog, format_late_voter, format_node, is_formatted
 from millstream_raft.directory_errors import PeerHasLog, RaftDirectoryError
@@ -26,6 +27,21 @@ class AlreadyFormattedError(DataFolderError):
     """The folder is already formatted for this node."""
 
 
+@contextmanager
+def locked_for_formatting(config: NodeConfig, files: Files) -> Iterator[DataFolder]:
+    """Lock the data folder, and turn errors of its files into DataFolderError."""
+    folder = DataFolder(config.data_dir, files)
+    folder.lock()
+    try:
+        yield folder
+    except RaftDirectoryError as error:
+        raise DataFolderError(str(error)) from None
+    except OSError as error:
+        raise DataFolderError(f"cannot format {folder.path}: {error.strerror}") from None
+    finally:
+        folder.unlock()
+
+
 async def format_folder(
     config: NodeConfig,
     files: Files,
@@ -39,9 +55,7 @@ async def format_folder(
     Without ``cluster.id``, a node that is the only voter gets a new cluster id. Raises
     AlreadyFormattedError if the folder is already formatted, DataFolderError for everything else.
     """
-    folder = DataFolder(config.data_dir, files)
-    folder.lock()
-    try:
+    with locked_for_formatting(config, files) as folder:
         found = folder.read_identity()
         if found is not None:
             folder.check_identity(found, config.cluster_id, config.node_id)
@@ -54,10 +68,6 @@ async def format_folder(
         if "metadata" in config.process_roles:
             await _format_metadata(folder, config, identity, files, inspect_peers, admission)
         folder.write_identity(identity)
-    except OSError as error:
-        raise DataFolderError(f"cannot format {folder.path}: {error.strerror}") from None
-    finally:
-        folder.unlock()
     return identity
 
 
@@ -76,15 +86,12 @@ async def _format_metadata(
     path, cluster_id = folder.metadata_path, identity.cluster_id
     ids = frozenset(voters or (config.node_id,))
     try:
-        try:
-            peer_logs = await inspect_peers(others)
-            format_node(path, cluster_id, config.node_id, ids, files, peer_logs)
-        except PeerHasLog:
-            point = await admission(config, identity)
-            initial = point.initial_voter_ids or ids
-            format_late_voter(path, cluster_id, config.node_id, initial, files, point)
-    except RaftDirectoryError as error:
-        raise DataFolderError(str(error)) from None
+        peer_logs = await inspect_peers(others)
+        format_node(path, cluster_id, config.node_id, ids, files, peer_logs)
+    except PeerHasLog:
+        point = await admission(config, identity)
+        initial = point.initial_voter_ids or ids
+        format_late_voter(path, cluster_id, config.node_id, initial, files, point)
 
 
 def _check_is_voter(config: NodeConfig) -> None:

@@ -8,12 +8,11 @@ which the node starts.
 import asyncio
 
 from millstream_raft.directory import format_non_voting, is_formatted
-from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.new_member import CannotJoin, joining_point
 from millstream_server.node.config import NodeConfig
-from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
-from millstream_server.node.format import AlreadyFormattedError
+from millstream_server.node.data_folder import DataFolderError, FolderIdentity
+from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting
 from millstream_server.node.joining import EntryCommitter
 from millstream_server.node.node_dial import dial_of
 from millstream_server.node.voter_reports import VoterReporter, find_voters, without
@@ -40,9 +39,7 @@ async def format_new_member(
         )
     if not without(config.voters, config.node_id):
         raise DataFolderError("set controller.quorum.voters to at least one voter of the cluster")
-    folder = DataFolder(config.data_dir, files)
-    folder.lock()
-    try:
+    with locked_for_formatting(config, files) as folder:
         found = folder.read_identity()
         if found is not None:
             folder.check_identity(found, config.cluster_id, config.node_id)
@@ -61,12 +58,6 @@ async def format_new_member(
         format_non_voting(
             folder.metadata_path, cluster_id, config.node_id, point.initial_voter_ids, files, point
         )
-    except (RaftDirectoryError, CannotJoin) as error:
-        raise DataFolderError(str(error)) from None
-    except OSError as error:
-        raise DataFolderError(f"cannot format {folder.path}: {error.strerror}") from None
-    finally:
-        folder.unlock()
     return identity
 
 
@@ -100,6 +91,8 @@ async def _ask(
             if not committed:
                 raise NotRecoverable("the metadata nodes have no leader with a majority")
             return reports[point.leader_id].cluster_id, point
+        except CannotJoin as error:
+            raise DataFolderError(str(error)) from None
         except NotRecoverable as error:
             if loop.time() >= deadline_s:
                 raise DataFolderError(f"this node cannot join now: {error}") from None

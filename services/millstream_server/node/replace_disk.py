@@ -8,11 +8,10 @@ nothing depends on the lost disk. ``millstream_raft/disk_recovery.py`` explains 
 import asyncio
 
 from millstream_raft.directory import format_non_voting, is_formatted
-from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
-from millstream_server.node.format import AlreadyFormattedError
+from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting
 from millstream_server.node.joining import EntryCommitter
 from millstream_server.node.node_dial import dial_of
 from millstream_server.node.voter_reports import VoterReporter, without
@@ -34,9 +33,7 @@ async def replace_disk(
     """Format ``config.data_dir`` again for the configured metadata node. The result is durable on
     return. Retries for ``retry_s`` seconds if the other nodes do not allow it. Raises
     AlreadyFormattedError if the folder has data, and DataFolderError for any other failure."""
-    folder = DataFolder(config.data_dir, files)
-    folder.lock()
-    try:
+    with locked_for_formatting(config, files) as folder:
         identity = _identity(folder, config)
         if is_formatted(folder.metadata_path, files):
             raise AlreadyFormattedError(
@@ -52,12 +49,6 @@ async def replace_disk(
             point,
         )
         folder.write_identity(identity)
-    except RaftDirectoryError as error:
-        raise DataFolderError(str(error)) from None
-    except OSError as error:
-        raise DataFolderError(f"cannot format {folder.path}: {error.strerror}") from None
-    finally:
-        folder.unlock()
     return identity
 
 

@@ -1,4 +1,4 @@
-"""What the chart's values do, and the errors for values that cannot work."""
+"""The effects of the chart's values, and the errors for values that cannot work."""
 
 import json
 import re

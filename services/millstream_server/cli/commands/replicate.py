@@ -194,7 +194,7 @@ def _start_batch(
     admin: Any, brokers: _Brokers, done: ReplicationPlan, count: int
 ) -> tuple[ReplicationPlan, bool]:
     """Start up to ``count`` more reassignments. Returns ``done`` with them, and whether there are
-    more. Each batch is planned anew, because the cluster may have changed for hours."""
+    more. Each batch has a new plan, because the cluster may have changed for hours."""
     from millstream import UnknownTopicError
 
     plan = _plan(admin, brokers, done.factor)
