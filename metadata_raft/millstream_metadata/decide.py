@@ -87,7 +87,8 @@ def _allocate_producer_id(
 ) -> Decision:
     if body.transactional_id:
         raise ServiceError(
-            Reason.UNSUPPORTED, "transactions are not supported: leave transactional.id unset"
+            Reason.UNSUPPORTED,
+            "transactional_id: must be empty; use TransactionService.InitTransactions for transactions",
         )
     reply = pb.ExecuteResponse()
     reply.allocate_producer_id.producer_epoch = 0
@@ -123,6 +124,7 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "alter_configs": decide_topics.alter_configs,
     "allocate_producer_id": _allocate_producer_id,
     "ensure_offsets_topic": decide_topics.ensure_offsets_topic,
+    "ensure_transactions_topic": decide_topics.ensure_transactions_topic,
     "auto_create_topic": decide_topics.auto_create_topic,
     "unregister_node": _unregister_node,
     "elect_leaders": decide_elections.elect_leaders,

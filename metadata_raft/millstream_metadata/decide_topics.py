@@ -16,7 +16,14 @@ from typing import Any
 
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults, Decision
-from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
+from millstream_metadata.image import (
+    FLUSH_FSYNC,
+    OFFSETS_TOPIC,
+    TRANSACTIONS_TOPIC,
+    Image,
+    TopicState,
+)
+from millstream_metadata.metadata_version import TRANSACTIONS_VERSION, check_transactions_allowed
 from millstream_metadata.placement import broker_loads, check_takes_replicas, place_partitions
 from millstream_metadata.redundancy import automatic_factor
 from millstream_metadata.stored_configs import as_set
@@ -27,6 +34,8 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Keep the newest record of each key, as Kafka does for its topic of committed offsets.
 OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "compact"})
+# The decision about a transaction must survive a power failure, whatever the cluster's default is.
+_TRANSACTIONS_TOPIC_CONFIGS = {**OFFSETS_TOPIC_CONFIGS, "flush.mode": FLUSH_FSYNC}
 
 # The replicas that a client chose for each new partition. None means that they are placed by load
 # and rack.
@@ -37,10 +46,7 @@ def create_topic(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults, chosen: _Chosen = None
 ) -> Decision:
     check_topic_name(body.name)
-    if body.name == OFFSETS_TOPIC:
-        raise ServiceError(
-            Reason.INTERNAL_TOPIC, f"{OFFSETS_TOPIC} is internal and is created on first use"
-        )
+    _refuse_reserved(image, body.name)
     if body.name in image.topic_ids:
         raise ServiceError(Reason.TOPIC_ALREADY_EXISTS, f"topic {body.name} exists already")
     command = _addition(
@@ -143,19 +149,53 @@ def ensure_offsets_topic(
 ) -> Decision:
     if OFFSETS_TOPIC in image.topic_ids:
         return Decision(pb.ExecuteResponse())
-    factor = default_factor(image, defaults.offsets_topic_replication_factor)
-    _check_enough_registered(image, OFFSETS_TOPIC, factor)
-    command = _addition(
+    count = defaults.offsets_topic_partition_count
+    return _internal_topic(image, OFFSETS_TOPIC, topic_id, count, OFFSETS_TOPIC_CONFIGS, defaults)
+
+
+def ensure_transactions_topic(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    check_transactions_allowed(image.metadata_version)
+    if image.transaction_shards:
+        return Decision(pb.ExecuteResponse())
+    if TRANSACTIONS_TOPIC in image.topic_ids:
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"transactions need the name {TRANSACTIONS_TOPIC}, which an ordinary topic has: "
+            "copy that topic's records if you need them, and delete it",
+        )
+    if not image.shards:
+        raise ServiceError(Reason.COORDINATOR_LOADING, f"{OFFSETS_TOPIC} must be created first")
+    return _internal_topic(
         image,
-        OFFSETS_TOPIC,
+        TRANSACTIONS_TOPIC,
         topic_id,
-        defaults.offsets_topic_partition_count,
-        factor,
-        dict(OFFSETS_TOPIC_CONFIGS),
+        len(image.shards),
+        _TRANSACTIONS_TOPIC_CONFIGS,
         defaults,
     )
+
+
+def _internal_topic(
+    image: Image,
+    name: str,
+    topic_id: bytes,
+    partition_count: int,
+    configs: Mapping[str, str],
+    defaults: ClusterDefaults,
+) -> Decision:
+    factor = default_factor(image, defaults.offsets_topic_replication_factor)
+    _check_enough_registered(image, name, factor)
+    command = _addition(image, name, topic_id, partition_count, factor, dict(configs), defaults)
     command.internal = True
     return Decision(pb.ExecuteResponse(), _creation(image, command))
+
+
+def _refuse_reserved(image: Image, name: str) -> None:
+    has_transactions = image.metadata_version >= TRANSACTIONS_VERSION
+    if name == OFFSETS_TOPIC or (name == TRANSACTIONS_TOPIC and has_transactions):
+        raise ServiceError(Reason.INTERNAL_TOPIC, f"{name} is internal and is created on first use")
 
 
 def auto_create_topic(
@@ -164,10 +204,7 @@ def auto_create_topic(
     if body.name in image.topic_ids:
         return Decision(pb.ExecuteResponse())
     check_topic_name(body.name)
-    if body.name == OFFSETS_TOPIC:
-        raise ServiceError(
-            Reason.INTERNAL_TOPIC, f"{OFFSETS_TOPIC} is internal and is created on first use"
-        )
+    _refuse_reserved(image, body.name)
     if not defaults.auto_create_topics:
         raise ServiceError(
             Reason.UNKNOWN_TOPIC,

@@ -19,6 +19,7 @@ from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_metadata.security.state import SecurityState
 
 OFFSETS_TOPIC = "__consumer_offsets"
+TRANSACTIONS_TOPIC = "__transaction_state"
 FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
 
@@ -354,6 +355,13 @@ class Image(Struct, frozen=True, dict=True):
     def node(self, node_id: int | None) -> NodeState | None:
         """The registration of a node, None if there is none."""
         return None if node_id is None else self.nodes.get(node_id)
+
+    @property
+    def transaction_shards(self) -> tuple[ShardLease, ...]:
+        """The leases of the partitions of ``__transaction_state``; empty until that topic exists.
+        Each partition shares the lease of the same partition of ``__consumer_offsets``."""
+        topic = self.topic(TRANSACTIONS_TOPIC)
+        return self.shards if topic is not None and topic.internal else ()
 
     def shard_of_group(self, group_id: str) -> int | None:
         """Shard of a group; None while ``__consumer_offsets`` does not exist."""

@@ -10,9 +10,13 @@ decreases. ``decide_version.py`` decides when the controller raises it.
   and the owner of a request session.
 - Version 4 (release 0.3.0) adds named listeners to a node's registration, and changes of the
   quorum's membership to the Raft log and its snapshots.
+- Version 5 (release 0.3.0) adds transactions: the topic ``__transaction_state``, markers in logs,
+  and pending offsets in ``__consumer_offsets``.
 """
 
 from collections.abc import Mapping
+
+from millstream_protocol.errors import Reason, ServiceError
 
 #: A node that reports no version supports only this one.
 FIRST_VERSION = 1
@@ -22,8 +26,10 @@ SECURITY_VERSION = 3
 LISTENERS_VERSION = 4
 #: The version from which voters can be added, removed and moved.
 MEMBERSHIP_VERSION = 4
+#: The version from which producers can use transactions.
+TRANSACTIONS_VERSION = 5
 #: The highest version that this software supports.
-LATEST_VERSION = 4
+LATEST_VERSION = 5
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -70,6 +76,16 @@ def check_supported(version: int) -> None:
     """Raise NewerMetadataError if this software does not support the version."""
     if version > LATEST_VERSION:
         raise NewerMetadataError(f"metadata version {version}")
+
+
+def check_transactions_allowed(version: int) -> None:
+    """Raise ServiceError UNSUPPORTED if a cluster with this version cannot have transactions."""
+    if version < TRANSACTIONS_VERSION:
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"transactions need metadata version {TRANSACTIONS_VERSION}, but the cluster has "
+            f"version {version}: upgrade all nodes, and check their metadata.version.max",
+        )
 
 
 def highest_allowed(configured_max: int) -> int:

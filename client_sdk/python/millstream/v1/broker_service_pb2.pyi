@@ -85,6 +85,34 @@ DURABILITY_REPLICATED_DISK: Durability.ValueType  # 4
 """Synced to the disk of every in-sync replica."""
 Global___Durability: _TypeAlias = Durability  # noqa: Y015
 
+class _IsolationLevel:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _IsolationLevelEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_IsolationLevel.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ISOLATION_LEVEL_UNSPECIFIED: _IsolationLevel.ValueType  # 0
+    """The same as `ISOLATION_LEVEL_READ_COMMITTED`."""
+    ISOLATION_LEVEL_READ_UNCOMMITTED: _IsolationLevel.ValueType  # 1
+    """All records below the high watermark, including those of open and aborted transactions."""
+    ISOLATION_LEVEL_READ_COMMITTED: _IsolationLevel.ValueType  # 2
+    """The records below the last stable offset, which is the start of the oldest open transaction. The broker removes the records of
+    aborted transactions, so the client needs no filter.
+    """
+
+class IsolationLevel(_IsolationLevel, metaclass=_IsolationLevelEnumTypeWrapper):
+    """Which records of transactions a reader sees."""
+
+ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel.ValueType  # 0
+"""The same as `ISOLATION_LEVEL_READ_COMMITTED`."""
+ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel.ValueType  # 1
+"""All records below the high watermark, including those of open and aborted transactions."""
+ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel.ValueType  # 2
+"""The records below the last stable offset, which is the start of the oldest open transaction. The broker removes the records of
+aborted transactions, so the client needs no filter.
+"""
+Global___IsolationLevel: _TypeAlias = IsolationLevel  # noqa: Y015
+
 @_typing.final
 class ProduceRequest(_message.Message):
     """Batches for any number of partitions led by this broker."""
@@ -95,12 +123,15 @@ class ProduceRequest(_message.Message):
     ACKS_FIELD_NUMBER: _builtins.int
     TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    TRANSACTIONAL_ID_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """Chosen by the client, and unique among its in-flight requests on the stream."""
     acks: Global___Acks.ValueType
     """When to acknowledge the request."""
     timeout_ms: _builtins.int
     """How long to wait for replication before failing with TIMED_OUT, in milliseconds. Zero: the broker's default."""
+    transactional_id: _builtins.str
+    """Set if, and only if, the batches have the transactional attribute; see `TransactionService`."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProducePartition]:
         """The batches by partition. A partition appears at most once."""
@@ -112,10 +143,11 @@ class ProduceRequest(_message.Message):
         acks: Global___Acks.ValueType = ...,
         timeout_ms: _builtins.int = ...,
         partitions: _abc.Iterable[Global___ProducePartition] | None = ...,
+        transactional_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acks", b"acks", "correlation_id", b"correlation_id", "partitions", b"partitions", "timeout_ms", b"timeout_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acks", b"acks", "correlation_id", b"correlation_id", "partitions", b"partitions", "timeout_ms", b"timeout_ms", "transactional_id", b"transactional_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -344,6 +376,7 @@ class FetchSettings(_message.Message):
     MIN_BYTES_FIELD_NUMBER: _builtins.int
     MAX_WAIT_MS_FIELD_NUMBER: _builtins.int
     RACK_FIELD_NUMBER: _builtins.int
+    ISOLATION_LEVEL_FIELD_NUMBER: _builtins.int
     max_partition_bytes: _builtins.int
     """Maximum size of one partition's batches in one message, in bytes. Zero: the broker's default."""
     min_bytes: _builtins.int
@@ -354,6 +387,8 @@ class FetchSettings(_message.Message):
     """Rack of the client. If the leader is in another rack, it names a closer replica in `FetchedPartition.nearest_replica_id`.
     Empty: unknown.
     """
+    isolation_level: Global___IsolationLevel.ValueType
+    """Which records of transactions to read."""
     def __init__(
         self,
         *,
@@ -361,10 +396,11 @@ class FetchSettings(_message.Message):
         min_bytes: _builtins.int = ...,
         max_wait_ms: _builtins.int = ...,
         rack: _builtins.str = ...,
+        isolation_level: Global___IsolationLevel.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["max_partition_bytes", b"max_partition_bytes", "max_wait_ms", b"max_wait_ms", "min_bytes", b"min_bytes", "rack", b"rack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["isolation_level", b"isolation_level", "max_partition_bytes", b"max_partition_bytes", "max_wait_ms", b"max_wait_ms", "min_bytes", b"min_bytes", "rack", b"rack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -498,6 +534,7 @@ class FetchedPartition(_message.Message):
     RETRY_FIELD_NUMBER: _builtins.int
     COST_BYTES_FIELD_NUMBER: _builtins.int
     NEAREST_REPLICA_ID_FIELD_NUMBER: _builtins.int
+    LAST_STABLE_OFFSET_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
@@ -532,6 +569,8 @@ class FetchedPartition(_message.Message):
     The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
     Unset: there is no such replica.
     """
+    last_stable_offset: _builtins.int
+    """The last stable offset, at which a read_committed stream waits. Unset: it equals the high watermark."""
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.RecordBatch]:
         """The batches, in offset order. The first batch may start before the requested offset, so skip the records below that offset.
@@ -554,16 +593,21 @@ class FetchedPartition(_message.Message):
         retry: _errors_pb2.RetryAdvice.ValueType = ...,
         cost_bytes: _builtins.int = ...,
         nearest_replica_id: _builtins.int | None = ...,
+        last_stable_offset: _builtins.int | None = ...,
         batches: _abc.Iterable[_record_pb2.RecordBatch] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_nearest_replica_id", b"_nearest_replica_id", "_truncated_offset", b"_truncated_offset", "nearest_replica_id", b"nearest_replica_id", "truncated_offset", b"truncated_offset"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_stable_offset", b"_last_stable_offset", "_nearest_replica_id", b"_nearest_replica_id", "_truncated_offset", b"_truncated_offset", "last_stable_offset", b"last_stable_offset", "nearest_replica_id", b"nearest_replica_id", "truncated_offset", b"truncated_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_nearest_replica_id", b"_nearest_replica_id", "_truncated_offset", b"_truncated_offset", "batches", b"batches", "cost_bytes", b"cost_bytes", "error", b"error", "high_watermark", b"high_watermark", "leader_epoch", b"leader_epoch", "log_append_time", b"log_append_time", "log_start_offset", b"log_start_offset", "message", b"message", "nearest_replica_id", b"nearest_replica_id", "partition", b"partition", "retry", b"retry", "token", b"token", "topic_id", b"topic_id", "truncated_offset", b"truncated_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_stable_offset", b"_last_stable_offset", "_nearest_replica_id", b"_nearest_replica_id", "_truncated_offset", b"_truncated_offset", "batches", b"batches", "cost_bytes", b"cost_bytes", "error", b"error", "high_watermark", b"high_watermark", "last_stable_offset", b"last_stable_offset", "leader_epoch", b"leader_epoch", "log_append_time", b"log_append_time", "log_start_offset", b"log_start_offset", "message", b"message", "nearest_replica_id", b"nearest_replica_id", "partition", b"partition", "retry", b"retry", "token", b"token", "topic_id", b"topic_id", "truncated_offset", b"truncated_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__last_stable_offset: _TypeAlias = _typing.Literal["last_stable_offset"]  # noqa: Y015
+    _WhichOneofArgType__last_stable_offset: _TypeAlias = _typing.Literal["_last_stable_offset", b"_last_stable_offset"]  # noqa: Y015
     _WhichOneofReturnType__nearest_replica_id: _TypeAlias = _typing.Literal["nearest_replica_id"]  # noqa: Y015
     _WhichOneofArgType__nearest_replica_id: _TypeAlias = _typing.Literal["_nearest_replica_id", b"_nearest_replica_id"]  # noqa: Y015
     _WhichOneofReturnType__truncated_offset: _TypeAlias = _typing.Literal["truncated_offset"]  # noqa: Y015
     _WhichOneofArgType__truncated_offset: _TypeAlias = _typing.Literal["_truncated_offset", b"_truncated_offset"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_stable_offset) -> _WhichOneofReturnType__last_stable_offset | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__nearest_replica_id) -> _WhichOneofReturnType__nearest_replica_id | None: ...
     @_typing.overload
@@ -780,6 +824,7 @@ class SubscribeRequest(_message.Message):
     NEWEST_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     LAST_EPOCH_FIELD_NUMBER: _builtins.int
+    ISOLATION_LEVEL_FIELD_NUMBER: _builtins.int
     REPORT_GAPS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
@@ -801,6 +846,8 @@ class SubscribeRequest(_message.Message):
     """Leader epoch of the last record read before `start`. If the log no longer has that record after an unclean election, the call
     fails with LOG_TRUNCATED. Requires a single partition, and an offset as `start`. Unset: not checked.
     """
+    isolation_level: Global___IsolationLevel.ValueType
+    """Which records of transactions to read."""
     report_gaps: _builtins.bool
     """Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this."""
     @_builtins.property
@@ -830,11 +877,12 @@ class SubscribeRequest(_message.Message):
         newest: _builtins.int = ...,
         topic_id: _builtins.bytes = ...,
         last_epoch: _builtins.int | None = ...,
+        isolation_level: Global___IsolationLevel.ValueType = ...,
         report_gaps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch", "start", b"start", "stop", b"stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "forwarded", b"forwarded", "last_epoch", b"last_epoch", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "report_gaps", b"report_gaps", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "forwarded", b"forwarded", "isolation_level", b"isolation_level", "last_epoch", b"last_epoch", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "report_gaps", b"report_gaps", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
     _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
@@ -1021,8 +1069,11 @@ class ListOffsetsRequest(_message.Message):
 
     QUERIES_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
+    ISOLATION_LEVEL_FIELD_NUMBER: _builtins.int
     forwarded: _builtins.bool
     """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
+    isolation_level: Global___IsolationLevel.ValueType
+    """With read_committed, `latest` is the last stable offset, and no lookup goes beyond it."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetQuery]:
         """What to look up, for each partition."""
@@ -1032,10 +1083,11 @@ class ListOffsetsRequest(_message.Message):
         *,
         queries: _abc.Iterable[Global___OffsetQuery] | None = ...,
         forwarded: _builtins.bool = ...,
+        isolation_level: Global___IsolationLevel.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "queries", b"queries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "isolation_level", b"isolation_level", "queries", b"queries"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -160,6 +160,24 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The caller has sent no credentials although they are required, or its credentials are invalid, expired or revoked; definite."""
     ERROR_REASON_UNKNOWN_CREDENTIAL: _ErrorReason.ValueType  # 65
     """The user, SCRAM credential or API token to delete does not exist; definite."""
+    ERROR_REASON_PRODUCER_FENCED: _ErrorReason.ValueType  # 66
+    """Another producer has taken over this transactional id; definite, fatal for the producer."""
+    ERROR_REASON_INVALID_TRANSACTION_STATE: _ErrorReason.ValueType  # 67
+    """The request is not allowed in the transaction's current state; definite."""
+    ERROR_REASON_CONCURRENT_TRANSACTIONS: _ErrorReason.ValueType  # 68
+    """The markers of the previous transaction are still being written; definite, retriable."""
+    ERROR_REASON_INVALID_TRANSACTION_TIMEOUT: _ErrorReason.ValueType  # 69
+    """The transaction timeout is zero or exceeds transaction.max.timeout.ms; definite."""
+    ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID: _ErrorReason.ValueType  # 70
+    """The transactional id has never been used, or has expired; definite."""
+    ERROR_REASON_INVALID_PRODUCER_ID_MAPPING: _ErrorReason.ValueType  # 71
+    """The producer id does not belong to the transactional id, usually because the transactional id has expired; definite."""
+    ERROR_REASON_UNSTABLE_OFFSET_COMMIT: _ErrorReason.ValueType  # 72
+    """A transaction has a pending offset for one of the partitions; definite, retriable."""
+    ERROR_REASON_TRANSACTION_ABORTED: _ErrorReason.ValueType  # 73
+    """The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
+    has aborted too.
+    """
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
@@ -314,6 +332,24 @@ ERROR_REASON_UNAUTHENTICATED: ErrorReason.ValueType  # 64
 """The caller has sent no credentials although they are required, or its credentials are invalid, expired or revoked; definite."""
 ERROR_REASON_UNKNOWN_CREDENTIAL: ErrorReason.ValueType  # 65
 """The user, SCRAM credential or API token to delete does not exist; definite."""
+ERROR_REASON_PRODUCER_FENCED: ErrorReason.ValueType  # 66
+"""Another producer has taken over this transactional id; definite, fatal for the producer."""
+ERROR_REASON_INVALID_TRANSACTION_STATE: ErrorReason.ValueType  # 67
+"""The request is not allowed in the transaction's current state; definite."""
+ERROR_REASON_CONCURRENT_TRANSACTIONS: ErrorReason.ValueType  # 68
+"""The markers of the previous transaction are still being written; definite, retriable."""
+ERROR_REASON_INVALID_TRANSACTION_TIMEOUT: ErrorReason.ValueType  # 69
+"""The transaction timeout is zero or exceeds transaction.max.timeout.ms; definite."""
+ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID: ErrorReason.ValueType  # 70
+"""The transactional id has never been used, or has expired; definite."""
+ERROR_REASON_INVALID_PRODUCER_ID_MAPPING: ErrorReason.ValueType  # 71
+"""The producer id does not belong to the transactional id, usually because the transactional id has expired; definite."""
+ERROR_REASON_UNSTABLE_OFFSET_COMMIT: ErrorReason.ValueType  # 72
+"""A transaction has a pending offset for one of the partitions; definite, retriable."""
+ERROR_REASON_TRANSACTION_ABORTED: ErrorReason.ValueType  # 73
+"""The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
+has aborted too.
+"""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 class _RetryAdvice:

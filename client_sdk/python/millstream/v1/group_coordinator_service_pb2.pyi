@@ -10,6 +10,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
+from millstream.v1 import transaction_service_pb2 as _transaction_service_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -701,8 +702,13 @@ class FetchOffsetsRequest(_message.Message):
 
     GROUP_ID_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    REQUIRE_STABLE_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id of the group."""
+    require_stable: _builtins.bool
+    """Fail with UNSTABLE_OFFSET_COMMIT while a transaction has a pending offset for one of the partitions. A consumer that is about
+    to read from these offsets should set it.
+    """
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
         """The partitions to read. Empty: all partitions with a committed offset."""
@@ -712,10 +718,11 @@ class FetchOffsetsRequest(_message.Message):
         *,
         group_id: _builtins.str = ...,
         partitions: _abc.Iterable[Global___TopicPartitions] | None = ...,
+        require_stable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "partitions", b"partitions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "partitions", b"partitions", "require_stable", b"require_stable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -854,6 +861,78 @@ class CommitOffsetsResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CommitOffsetsResponse: _TypeAlias = CommitOffsetsResponse  # noqa: Y015
+
+@_typing.final
+class CommitTransactionOffsetsRequest(_message.Message):
+    """Offsets to commit together with a transaction."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_ID_FIELD_NUMBER: _builtins.int
+    OFFSETS_FIELD_NUMBER: _builtins.int
+    TRANSACTIONAL_ID_FIELD_NUMBER: _builtins.int
+    PRODUCER_FIELD_NUMBER: _builtins.int
+    MEMBER_ID_FIELD_NUMBER: _builtins.int
+    MEMBER_EPOCH_FIELD_NUMBER: _builtins.int
+    group_id: _builtins.str
+    """Id of the group."""
+    transactional_id: _builtins.str
+    """The producer's transactional id."""
+    member_id: _builtins.str
+    """Id of the member that has read the records. Empty for a consumer with manually assigned partitions."""
+    member_epoch: _builtins.int
+    """Epoch of that member. The call fails with FENCED_MEMBER_EPOCH unless the member has owned all of the partitions since this
+    epoch.
+    """
+    @_builtins.property
+    def offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommit]:
+        """The offsets."""
+
+    @_builtins.property
+    def producer(self) -> _transaction_service_pb2.ProducerEpoch:
+        """The producer id and the epoch of the transaction."""
+
+    def __init__(
+        self,
+        *,
+        group_id: _builtins.str = ...,
+        offsets: _abc.Iterable[Global___OffsetCommit] | None = ...,
+        transactional_id: _builtins.str = ...,
+        producer: _transaction_service_pb2.ProducerEpoch | None = ...,
+        member_id: _builtins.str = ...,
+        member_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["producer", b"producer"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "member_epoch", b"member_epoch", "member_id", b"member_id", "offsets", b"offsets", "producer", b"producer", "transactional_id", b"transactional_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CommitTransactionOffsetsRequest: _TypeAlias = CommitTransactionOffsetsRequest  # noqa: Y015
+
+@_typing.final
+class CommitTransactionOffsetsResponse(_message.Message):
+    """The results of adding offsets to a transaction."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetCommitResult]:
+        """One result per offset, in order."""
+
+    def __init__(
+        self,
+        *,
+        results: _abc.Iterable[Global___OffsetCommitResult] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CommitTransactionOffsetsResponse: _TypeAlias = CommitTransactionOffsetsResponse  # noqa: Y015
 
 @_typing.final
 class ResetOffsetsRequest(_message.Message):

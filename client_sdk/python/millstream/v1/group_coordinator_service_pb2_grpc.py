@@ -55,6 +55,11 @@ class GroupCoordinatorServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsResponse.FromString,
                 _registered_method=True)
+        self.CommitTransactionOffsets = channel.unary_unary(
+                '/millstream.v1.GroupCoordinatorService/CommitTransactionOffsets',
+                request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsResponse.FromString,
+                _registered_method=True)
         self.ResetOffsets = channel.unary_unary(
                 '/millstream.v1.GroupCoordinatorService/ResetOffsets',
                 request_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.ResetOffsetsRequest.SerializeToString,
@@ -128,6 +133,14 @@ class GroupCoordinatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CommitTransactionOffsets(self, request, context):
+        """Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+        commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ResetOffsets(self, request, context):
         """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
         generation. Fails with GROUP_NOT_EMPTY.
@@ -189,6 +202,11 @@ def add_GroupCoordinatorServiceServicer_to_server(servicer, server):
                     servicer.CommitOffsets,
                     request_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsResponse.SerializeToString,
+            ),
+            'CommitTransactionOffsets': grpc.unary_unary_rpc_method_handler(
+                    servicer.CommitTransactionOffsets,
+                    request_deserializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsResponse.SerializeToString,
             ),
             'ResetOffsets': grpc.unary_unary_rpc_method_handler(
                     servicer.ResetOffsets,
@@ -308,6 +326,33 @@ class GroupCoordinatorService(object):
             '/millstream.v1.GroupCoordinatorService/CommitOffsets',
             millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsRequest.SerializeToString,
             millstream_dot_v1_dot_group__coordinator__service__pb2.CommitOffsetsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CommitTransactionOffsets(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.GroupCoordinatorService/CommitTransactionOffsets',
+            millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsRequest.SerializeToString,
+            millstream_dot_v1_dot_group__coordinator__service__pb2.CommitTransactionOffsetsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -58,6 +58,10 @@ class GroupCoordinatorServiceStub:
     """
     CommitOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]
     """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+    CommitTransactionOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitTransactionOffsetsRequest, _group_coordinator_service_pb2.CommitTransactionOffsetsResponse]
+    """Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+    commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+    """
     ResetOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ResetOffsetsRequest, _group_coordinator_service_pb2.ResetOffsetsResponse]
     """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
     generation. Fails with GROUP_NOT_EMPTY.
@@ -105,6 +109,10 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     """
     CommitOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]  # type: ignore[assignment]
     """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+    CommitTransactionOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitTransactionOffsetsRequest, _group_coordinator_service_pb2.CommitTransactionOffsetsResponse]  # type: ignore[assignment]
+    """Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+    commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+    """
     ResetOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ResetOffsetsRequest, _group_coordinator_service_pb2.ResetOffsetsResponse]  # type: ignore[assignment]
     """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
     generation. Fails with GROUP_NOT_EMPTY.
@@ -167,6 +175,16 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.CommitOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.CommitOffsetsResponse]]:
         """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+
+    @_abc_1.abstractmethod
+    def CommitTransactionOffsets(
+        self,
+        request: _group_coordinator_service_pb2.CommitTransactionOffsetsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_coordinator_service_pb2.CommitTransactionOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.CommitTransactionOffsetsResponse]]:
+        """Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+        commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+        """
 
     @_abc_1.abstractmethod
     def ResetOffsets(

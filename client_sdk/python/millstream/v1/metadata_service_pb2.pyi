@@ -1222,7 +1222,7 @@ class AllocateProducerIdRequest(_message.Message):
 
     TRANSACTIONAL_ID_FIELD_NUMBER: _builtins.int
     transactional_id: _builtins.str
-    """Must be empty. Transactions are not supported, so a request with a transactional id is rejected."""
+    """Must be empty. A transactional producer gets its id from `TransactionService.InitTransactions`."""
     def __init__(
         self,
         *,

@@ -419,6 +419,7 @@ class ExecuteRequest(_message.Message):
     ALTER_CONFIGS_FIELD_NUMBER: _builtins.int
     ALLOCATE_PRODUCER_ID_FIELD_NUMBER: _builtins.int
     ENSURE_OFFSETS_TOPIC_FIELD_NUMBER: _builtins.int
+    ENSURE_TRANSACTIONS_TOPIC_FIELD_NUMBER: _builtins.int
     AUTO_CREATE_TOPIC_FIELD_NUMBER: _builtins.int
     ALTER_PARTITIONS_FIELD_NUMBER: _builtins.int
     REPORT_RECOVERED_LOGS_FIELD_NUMBER: _builtins.int
@@ -459,6 +460,10 @@ class ExecuteRequest(_message.Message):
     @_builtins.property
     def ensure_offsets_topic(self) -> Global___EnsureOffsetsTopic:
         """Creates `__consumer_offsets` unless it exists."""
+
+    @_builtins.property
+    def ensure_transactions_topic(self) -> Global___EnsureTransactionsTopic:
+        """Creates `__transaction_state` unless it exists."""
 
     @_builtins.property
     def auto_create_topic(self) -> Global___AutoCreateTopic:
@@ -522,6 +527,7 @@ class ExecuteRequest(_message.Message):
         alter_configs: _metadata_service_pb2.AlterConfigsRequest | None = ...,
         allocate_producer_id: _metadata_service_pb2.AllocateProducerIdRequest | None = ...,
         ensure_offsets_topic: Global___EnsureOffsetsTopic | None = ...,
+        ensure_transactions_topic: Global___EnsureTransactionsTopic | None = ...,
         auto_create_topic: Global___AutoCreateTopic | None = ...,
         alter_partitions: Global___AlterPartitions | None = ...,
         report_recovered_logs: Global___ReportRecoveredLogs | None = ...,
@@ -536,11 +542,11 @@ class ExecuteRequest(_message.Message):
         alter_security: Global___AlterSecurity | None = ...,
         open_owned_session: Global___OpenOwnedSession | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -658,6 +664,23 @@ class EnsureOffsetsTopic(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___EnsureOffsetsTopic: _TypeAlias = EnsureOffsetsTopic  # noqa: Y015
+
+@_typing.final
+class EnsureTransactionsTopic(_message.Message):
+    """Creates `__transaction_state` unless it exists, with one partition for each partition of `__consumer_offsets`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EnsureTransactionsTopic: _TypeAlias = EnsureTransactionsTopic  # noqa: Y015
 
 @_typing.final
 class AutoCreateTopic(_message.Message):

@@ -1,9 +1,5 @@
 """Calls to the other brokers, for forwarding and for replication."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
-from typing import TypeVar
-
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -11,10 +7,6 @@ from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_p
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_protocol.v1 import usage_service_pb2_grpc as usage_pb_grpc
 from millstream_server.runtime.network.channels import NodeChannels
-
-T = TypeVar("T")
-# How often a forwarded call checks whether its target has been fenced.
-_FENCE_CHECK_S = 0.25
 
 
 class Peers:
@@ -52,24 +44,6 @@ class Peers:
     async def close(self) -> None:
         """Close the connections; calls in flight fail."""
         await self._channels.close()
-
-
-async def unless_fenced(call: Awaitable[T], node_id: int, image: Callable[[], Image]) -> T:
-    """The result of a call to a broker. Raises ServiceError UNAVAILABLE as soon as that broker is
-    fenced: if it is frozen, the call would otherwise wait for its timeout, long after failover."""
-    pending = asyncio.ensure_future(call)
-    try:
-        while True:
-            await asyncio.wait((pending,), timeout=_FENCE_CHECK_S)
-            if pending.done():
-                return pending.result()
-            node = image().node(node_id)
-            if node is None or node.fenced:
-                raise ServiceError(
-                    Reason.UNAVAILABLE, f"node {node_id} was fenced before it responded"
-                )
-    finally:
-        pending.cancel()
 
 
 def _address(image: Image, node_id: int) -> str:

@@ -17,12 +17,13 @@ from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.forwarding.peers import Peers, unless_fenced
+from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock

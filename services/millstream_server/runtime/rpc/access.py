@@ -34,10 +34,11 @@ class ResourceType(StrEnum):
     TOPIC = "topic"
     GROUP = "group"
     CLUSTER = "cluster"
+    TRANSACTIONAL_ID = "transactional_id"
 
 
 class Resource(NamedTuple):
-    """A topic, a group or the cluster."""
+    """A topic, a group, a transactional id or the cluster."""
 
     type: ResourceType
     #: A name, or the id of a topic. None if the request does not name the resource, so that the
@@ -84,6 +85,7 @@ class Access:
 
 UNRESTRICTED = Access()
 TOPIC, GROUP = ResourceType.TOPIC, ResourceType.GROUP
+TRANSACTIONAL_ID = ResourceType.TRANSACTIONAL_ID
 
 
 #: Returns the resources of a request. On a stream of requests, it applies to each message.
@@ -92,6 +94,7 @@ Resources = Callable[[Any], Sequence[Resource]]
 CLUSTER = Resource(ResourceType.CLUSTER, "")
 ANY_TOPIC = Resource(ResourceType.TOPIC, None)
 ANY_GROUP = Resource(ResourceType.GROUP, None)
+ANY_TRANSACTIONAL_ID = Resource(ResourceType.TRANSACTIONAL_ID, None)
 
 
 def topics(names: Iterable[str | bytes], operation: Operation | None = None) -> list[Resource]:
@@ -112,3 +115,8 @@ def always(*resources: Resource) -> Resources:
 def one_group(request: Any) -> list[Resource]:
     """Return the group in the ``group_id`` field of a request."""
     return groups([request.group_id])
+
+
+def one_transactional_id(request: Any) -> list[Resource]:
+    """Return the transactional id in the ``transactional_id`` field of a request."""
+    return [Resource(TRANSACTIONAL_ID, request.transactional_id)]

@@ -25,6 +25,7 @@ _ACL_TYPES: Mapping[ResourceType, int] = {
     ResourceType.TOPIC: pb.ACL_RESOURCE_TYPE_TOPIC,
     ResourceType.GROUP: pb.ACL_RESOURCE_TYPE_GROUP,
     ResourceType.CLUSTER: pb.ACL_RESOURCE_TYPE_CLUSTER,
+    ResourceType.TRANSACTIONAL_ID: pb.ACL_RESOURCE_TYPE_TRANSACTIONAL_ID,
 }
 # A client looks up a topic or group before it uses it, so DESCRIBE is the first denial that it
 # receives. These hints depend only on the type, and therefore reveal nothing about the resource.

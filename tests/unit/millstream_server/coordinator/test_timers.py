@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.coordinator.groups.state.timers import Timers
+from millstream_server.coordinator.shards.timers import Timers
 
 
 def test_timers_fire_once_and_in_order() -> None:

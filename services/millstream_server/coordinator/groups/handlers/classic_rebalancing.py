@@ -35,8 +35,8 @@ from millstream_server.coordinator.groups.state.sessions import (
     TimerKey,
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
-from millstream_server.coordinator.groups.state.timers import Timers
 from millstream_server.coordinator.shards.state_machine import Moment
+from millstream_server.coordinator.shards.timers import Timers
 
 
 class Joined(Struct, frozen=True):

@@ -14,7 +14,7 @@ from millstream_server.coordinator.groups.state.records import (
     MemberMetadata,
     Partitions,
 )
-from millstream_server.coordinator.groups.state.timers import Timers
+from millstream_server.coordinator.shards.timers import Timers
 
 # (kind, group id, member id).
 TimerKey = tuple[str, str, str]

@@ -1,0 +1,1 @@
+"""Routes the requests of transactions to their coordinators, for both protocols."""

@@ -1,0 +1,154 @@
+"""The client through which every part of a node reaches the transaction coordinators."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Protocol
+
+from millstream.v1 import transaction_service_pb2 as public_pb
+from millstream_metadata.image import Image, NodeState
+from millstream_protocol.errors import Reason
+from millstream_protocol.v1 import transaction_services_pb2 as pb
+from millstream_protocol.v1.transaction_services_pb2_grpc import TransactionCoordinatorServiceStub
+from millstream_server.cluster.coordinators import coordinator_of, owner_of, retry_while
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.cluster.transactions.shards import (
+    check_transactional_id,
+    ensure_transaction_shards,
+    image_with_shards,
+    unknown_id,
+)
+from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.rpc.forwarding import forward
+
+# How long a request is repeated while its shard has no owner, moves or is being loaded.
+_WAIT_S = dict.fromkeys((Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR), 5.0)
+_CALL_TIMEOUT_S = 15.0
+_CREATION_TIMEOUT_MS = 5_000
+
+
+class LocalTransactions(Protocol):
+    """The transaction coordinator on this node."""
+
+    @property
+    def node_id(self) -> int:
+        """The id of this node."""
+
+    async def answer(self, method: str, request: Any) -> Any:
+        """Serve a method of `TransactionCoordinatorService`. Raises ServiceError."""
+
+
+class TransactionCoordinators:
+    """Sends each request to the coordinator of its transactional id, and waits a few seconds for a
+    coordinator that is being replaced. The caller checks the client's permissions.
+
+    Every method raises ServiceError. Every request is safe to retry.
+    """
+
+    def __init__(
+        self,
+        plane: MetadataPlane,
+        dial: Dial = dial_plaintext,
+        local: LocalTransactions | None = None,
+    ) -> None:
+        """Without ``local``, this node reaches its own coordinator through the network."""
+        self._plane = plane
+        self._channels = NodeChannels(dial)
+        self._local = local
+
+    async def close(self) -> None:
+        """Close the connections; calls in flight fail."""
+        await self._channels.close()
+
+    async def init_producer(
+        self, request: public_pb.InitTransactionsRequest
+    ) -> public_pb.InitTransactionsResponse:
+        """Fence the previous producer of a transactional id, and return the next epoch."""
+        check_transactional_id(request.transactional_id)
+        ensure = partial(ensure_transaction_shards, self._plane, _CREATION_TIMEOUT_MS)
+        await retry_while(ensure, _WAIT_S)
+        response: public_pb.InitTransactionsResponse = await self._ask(
+            "InitProducer", request.transactional_id, request
+        )
+        return response
+
+    async def join(self, request: pb.JoinTransactionRequest) -> int:
+        """Add partitions or a group to a transaction, or check that it has them. Returns the
+        transaction's number."""
+        response: pb.JoinTransactionResponse = await self._ask(
+            "Join", request.transactional_id, request
+        )
+        return response.number
+
+    async def end(
+        self, request: public_pb.EndTransactionRequest, *, keep_epoch: bool
+    ) -> public_pb.EndTransactionResponse:
+        """Commit or abort a transaction. ``keep_epoch`` is true for Kafka's clients."""
+        response: public_pb.EndTransactionResponse = await self._ask(
+            "End", request.transactional_id, pb.EndRequest(request=request, keep_epoch=keep_epoch)
+        )
+        return response
+
+    async def abort(self, transactional_id: str) -> public_pb.Transaction:
+        """Abort the open transaction of a transactional id for an operator."""
+        request = public_pb.AbortTransactionRequest(transactional_id=transactional_id)
+        response: public_pb.AbortTransactionResponse = await self._ask(
+            "Abort", transactional_id, request
+        )
+        return response.transaction
+
+    async def describe(self, transactional_id: str) -> public_pb.Transaction:
+        """Describe a transactional id, including topics and groups that the client may not see."""
+        request = public_pb.DescribeTransactionRequest(transactional_id=transactional_id)
+        response: public_pb.DescribeTransactionResponse = await self._ask(
+            "Describe", transactional_id, request
+        )
+        return response.transaction
+
+    async def list(
+        self, request: public_pb.ListTransactionsRequest, *, owner_id: int | None = None
+    ) -> tuple[public_pb.Transaction, ...]:
+        """List the transactional ids of all coordinators, or of the coordinator ``owner_id``,
+        sorted by id. Fails unless every shard is covered."""
+
+        async def attempt() -> tuple[public_pb.Transaction, ...]:
+            image = await image_with_shards(self._plane)
+            if image is None:
+                return ()
+            shards: dict[int, list[int]] = {}
+            for lease in image.transaction_shards:
+                if owner_id in (None, lease.owner_id):
+                    shards.setdefault(owner_of(image, lease).node_id, []).append(lease.shard)
+            calls = (
+                self._call(
+                    image.nodes[node], "List", pb.ListShardsRequest(request=request, shards=own)
+                )
+                for node, own in shards.items()
+            )
+            found = [one for part in await asyncio.gather(*calls) for one in part.transactions]
+            return tuple(sorted(found, key=lambda one: one.transactional_id))
+
+        return await retry_while(attempt, _WAIT_S)
+
+    async def _ask(self, method: str, transactional_id: str, request: Any) -> Any:
+        check_transactional_id(transactional_id)
+        if await image_with_shards(self._plane) is None:
+            raise unknown_id(transactional_id, from_producer=method in ("Join", "End"))
+
+        async def attempt() -> Any:
+            _, owner = coordinator_of(self._plane.image, transactional_id)
+            return await self._call(owner, method, request)
+
+        return await retry_while(attempt, _WAIT_S)
+
+    async def _call(self, owner: NodeState, method: str, request: Any) -> Any:
+        if self._local is not None and self._local.node_id == owner.node_id:
+            return await self._local.answer(method, request)
+        stub = TransactionCoordinatorServiceStub(self._channels.to(owner.node_id, owner.address))
+        send: Callable[..., Awaitable[Any]] = getattr(stub, method)
+        call = forward(send, request, None, _CALL_TIMEOUT_S)
+        return await unless_fenced(call, owner.node_id, self._image)
+
+    def _image(self) -> Image:
+        return self._plane.image
