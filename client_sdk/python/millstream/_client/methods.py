@@ -8,6 +8,7 @@ from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import monitoring_service_pb2 as monitoring
 from millstream.v1 import security_service_pb2 as security
+from millstream.v1 import transaction_service_pb2 as transaction
 
 
 class Message(Protocol):
@@ -59,6 +60,10 @@ def _monitoring(name: str) -> str:
 
 def _security(name: str) -> str:
     return f"/millstream.v1.SecurityService/{name}"
+
+
+def _transaction(name: str) -> str:
+    return f"/millstream.v1.TransactionService/{name}"
 
 
 PRODUCE_PATH = _broker("Produce")
@@ -153,6 +158,11 @@ FETCH_OFFSETS = Method(
 COMMIT_OFFSETS = Method(
     _group("CommitOffsets"), group.CommitOffsetsRequest, group.CommitOffsetsResponse
 )
+COMMIT_TRANSACTION_OFFSETS = Method(
+    _group("CommitTransactionOffsets"),
+    group.CommitTransactionOffsetsRequest,
+    group.CommitTransactionOffsetsResponse,
+)
 # Each reset increments the generation, but the offsets end up the same.
 RESET_OFFSETS = Method(
     _group("ResetOffsets"), group.ResetOffsetsRequest, group.ResetOffsetsResponse
@@ -166,6 +176,45 @@ DESCRIBE_GROUP = Method(
 )
 DESCRIBE_LAG = Method(_group("DescribeLag"), group.DescribeLagRequest, group.DescribeLagResponse)
 DELETE_GROUP = Method(_group("DeleteGroup"), group.DeleteGroupRequest, group.DeleteGroupResponse)
+
+INIT_TRANSACTIONS = Method(
+    _transaction("InitTransactions"),
+    transaction.InitTransactionsRequest,
+    transaction.InitTransactionsResponse,
+)
+END_TRANSACTION = Method(
+    _transaction("EndTransaction"),
+    transaction.EndTransactionRequest,
+    transaction.EndTransactionResponse,
+)
+LIST_TRANSACTIONS = Method(
+    _transaction("ListTransactions"),
+    transaction.ListTransactionsRequest,
+    transaction.ListTransactionsResponse,
+)
+DESCRIBE_TRANSACTION = Method(
+    _transaction("DescribeTransaction"),
+    transaction.DescribeTransactionRequest,
+    transaction.DescribeTransactionResponse,
+)
+LIST_HANGING_TRANSACTIONS = Method(
+    _transaction("ListHangingTransactions"),
+    transaction.ListHangingTransactionsRequest,
+    transaction.ListHangingTransactionsResponse,
+)
+# A retry could abort the next transaction, or misreport what the first attempt did.
+ABORT_TRANSACTION = Method(
+    _transaction("AbortTransaction"),
+    transaction.AbortTransactionRequest,
+    transaction.AbortTransactionResponse,
+    idempotent=False,
+)
+ABORT_HANGING_TRANSACTION = Method(
+    _transaction("AbortHangingTransaction"),
+    transaction.AbortHangingTransactionRequest,
+    transaction.AbortHangingTransactionResponse,
+    idempotent=False,
+)
 
 DESCRIBE_HEALTH = Method(
     _monitoring("DescribeHealth"),

@@ -1,7 +1,8 @@
 """All errors that the SDK raises: one class per reason of ``errors.proto``, and the client's own.
 
 In brackets: r retriable (the same call may succeed later), m it may succeed with newer metadata,
-i indeterminate (the change may have happened), f fatal (this client can no longer be used)::
+i indeterminate (the change may have happened), f fatal (this client can no longer be used),
+a abortable (abort the transaction, and then continue)::
 
     MillstreamError
     +- RequestError
@@ -34,6 +35,10 @@ i indeterminate (the change may have happened), f fatal (this client can no long
     |    FencedMemberEpochError, StaleMemberEpochError[r], FencedInstanceError[f],
     |    UnreleasedInstanceError[r], InvalidGroupIdError, UnknownGroupError, GroupNotEmptyError,
     |    GroupFullError, UnsupportedAssignorError
+    +- TransactionError
+    |    ProducerFencedError[f], TransactionAbortedError[a], InvalidTransactionStateError,
+    |    ConcurrentTransactionsError[r], InvalidTransactionTimeoutError,
+    |    UnknownTransactionalIdError, InvalidProducerIdMappingError, UnstableOffsetCommitError[r]
     +- ClientError
     |    ClientClosedError, ForkedError[f], BufferFullError[r], PurgedError
 
@@ -94,30 +99,42 @@ from millstream._errors.request import (
     UnsupportedError,
     VersionConflictError,
 )
+from millstream._errors.transaction import (
+    ConcurrentTransactionsError,
+    InvalidProducerIdMappingError,
+    InvalidTransactionStateError,
+    InvalidTransactionTimeoutError,
+    ProducerFencedError,
+    TransactionAbortedError,
+    TransactionError,
+    UnknownTransactionalIdError,
+    UnstableOffsetCommitError,
+)
 
 __all__ = [
     "BufferFullError", "ClientClosedError", "ClientError", "ClusterMismatchError",
-    "CoordinatorLoadingError", "CorruptBatchError", "DiskFullError", "DuplicateSequenceError",
-    "ElectionNotNeededError", "EligibleLeadersNotAvailableError", "FencedInstanceError",
-    "FencedLeaderEpochError", "FencedMemberEpochError", "ForkedError", "GroupError",
-    "GroupFullError", "GroupNotEmptyError", "IncompleteSearchError",
-    "InternalServerError", "InternalTopicError",
-    "InvalidCommitOffsetError", "InvalidConfigError", "InvalidGroupIdError",
-    "InvalidPartitionCountError", "InvalidProducerEpochError", "InvalidReplicaAssignmentError",
+    "ConcurrentTransactionsError", "CoordinatorLoadingError", "CorruptBatchError", "DiskFullError",
+    "DuplicateSequenceError", "ElectionNotNeededError", "EligibleLeadersNotAvailableError",
+    "FencedInstanceError", "FencedLeaderEpochError", "FencedMemberEpochError", "ForkedError",
+    "GroupError", "GroupFullError", "GroupNotEmptyError", "IncompleteSearchError",
+    "InternalServerError", "InternalTopicError", "InvalidCommitOffsetError", "InvalidConfigError",
+    "InvalidGroupIdError", "InvalidPartitionCountError", "InvalidProducerEpochError",
+    "InvalidProducerIdMappingError", "InvalidReplicaAssignmentError",
     "InvalidReplicationFactorError", "InvalidRequestError", "InvalidTopicNameError",
-    "LeaderNotAvailableError", "LogDamagedError", "LogTruncatedError", "MillstreamError",
-    "NoCommittedOffsetError", "NoReassignmentInProgressError", "NodeIdInUseError", "NodeInUseError",
-    "NodeShuttingDownError", "NotControllerError", "NotCoordinatorError",
-    "NotEnoughReplicasAfterAppendError", "NotEnoughReplicasError", "NotLeaderError", "OffsetError",
-    "OffsetNotAvailableError", "OffsetOutOfRangeError", "OutOfOrderSequenceError",
-    "PermissionDeniedError", "PlacementError", "ProducerStateError", "PurgedError",
-    "QuerySyntaxError",
+    "InvalidTransactionStateError", "InvalidTransactionTimeoutError", "LeaderNotAvailableError",
+    "LogDamagedError", "LogTruncatedError", "MillstreamError", "NoCommittedOffsetError",
+    "NoReassignmentInProgressError", "NodeIdInUseError", "NodeInUseError", "NodeShuttingDownError",
+    "NotControllerError", "NotCoordinatorError", "NotEnoughReplicasAfterAppendError",
+    "NotEnoughReplicasError", "NotLeaderError", "OffsetError", "OffsetNotAvailableError",
+    "OffsetOutOfRangeError", "OutOfOrderSequenceError", "PermissionDeniedError", "PlacementError",
+    "ProducerFencedError", "ProducerStateError", "PurgedError", "QuerySyntaxError",
     "QuorumUnavailableError", "RecordTooLargeError", "RequestError", "RequestTooLargeError",
     "ServerError", "StaleMemberEpochError", "StaleNodeEpochError", "StorageError", "ThrottledError",
-    "TimedOutError", "TopicAlreadyExistsError", "UnauthenticatedError", "UnavailableError",
-    "UnknownCredentialError", "UnknownGroupError",
+    "TimedOutError", "TopicAlreadyExistsError", "TransactionAbortedError", "TransactionError",
+    "UnauthenticatedError", "UnavailableError", "UnknownCredentialError", "UnknownGroupError",
     "UnknownLeaderEpochError", "UnknownMemberError", "UnknownNodeError", "UnknownPartitionError",
-    "UnknownProducerError", "UnknownSessionError", "UnknownTopicError", "UnreleasedInstanceError",
+    "UnknownProducerError", "UnknownSessionError", "UnknownTopicError",
+    "UnknownTransactionalIdError", "UnreleasedInstanceError", "UnstableOffsetCommitError",
     "UnsupportedAssignorError", "UnsupportedCodecError", "UnsupportedError", "VersionConflictError",
 ]  # fmt: skip
 

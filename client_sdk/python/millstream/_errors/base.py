@@ -12,7 +12,7 @@ class MillstreamError(Exception):
         refresh_metadata: It may succeed with newer metadata.
         indeterminate: The change may have happened, or may still happen.
         fatal: This client can no longer be used; create a new one.
-        abortable: Aborting the transaction would help. Always False: there are no transactions yet.
+        abortable: The transaction cannot commit, but the producer can continue after an abort.
         details: More information from the server, by name. If a node never answered at the address
             it advertises: ``node_id`` and ``advertised_address``.
         retry_after_ms: How long the server asks you to wait before a retry; 0: it does not say.

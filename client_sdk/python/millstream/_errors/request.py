@@ -6,7 +6,8 @@ from millstream._errors.base import MillstreamError
 
 _DENIAL = re.compile(
     r"(?P<principal>User:.+?) does not have the permission (?P<operation>[A-Z_]+) on (?:the )?"
-    r"(?P<resource_type>topic|group|cluster)(?: (['\"])(?P<resource>.*)\4)?"
+    r"(?P<resource_type>topic|group|cluster|transactional[ _]id)"
+    r"(?: (['\"])(?P<resource>.*)\4)?"
 )
 
 
@@ -106,12 +107,13 @@ class PermissionDeniedError(RequestError):
 
     @property
     def resource_type(self) -> str | None:
-        """``"topic"``, ``"group"`` or ``"cluster"``."""
-        return self._detail("resource_type")
+        """``"topic"``, ``"group"``, ``"transactional_id"`` or ``"cluster"``."""
+        kind = self._detail("resource_type")
+        return None if kind is None else kind.replace(" ", "_")
 
     @property
     def resource(self) -> str | None:
-        """The name of the topic or group."""
+        """The name of the topic or group, or the transactional id."""
         return self._detail("resource")
 
     def _detail(self, name: str) -> str | None:
