@@ -142,6 +142,60 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{1}
 }
 
+// Which records of transactions a reader sees.
+type IsolationLevel int32
+
+const (
+	// The same as `ISOLATION_LEVEL_READ_COMMITTED`.
+	IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED IsolationLevel = 0
+	// All records below the high watermark, including those of open and aborted transactions.
+	IsolationLevel_ISOLATION_LEVEL_READ_UNCOMMITTED IsolationLevel = 1
+	// The records below the last stable offset, which is the start of the oldest open transaction. The broker removes the records of
+	// aborted transactions, so the client needs no filter.
+	IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED IsolationLevel = 2
+)
+
+// Enum value maps for IsolationLevel.
+var (
+	IsolationLevel_name = map[int32]string{
+		0: "ISOLATION_LEVEL_UNSPECIFIED",
+		1: "ISOLATION_LEVEL_READ_UNCOMMITTED",
+		2: "ISOLATION_LEVEL_READ_COMMITTED",
+	}
+	IsolationLevel_value = map[string]int32{
+		"ISOLATION_LEVEL_UNSPECIFIED":      0,
+		"ISOLATION_LEVEL_READ_UNCOMMITTED": 1,
+		"ISOLATION_LEVEL_READ_COMMITTED":   2,
+	}
+)
+
+func (x IsolationLevel) Enum() *IsolationLevel {
+	p := new(IsolationLevel)
+	*p = x
+	return p
+}
+
+func (x IsolationLevel) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (IsolationLevel) Descriptor() protoreflect.EnumDescriptor {
+	return file_millstream_v1_broker_service_proto_enumTypes[2].Descriptor()
+}
+
+func (IsolationLevel) Type() protoreflect.EnumType {
+	return &file_millstream_v1_broker_service_proto_enumTypes[2]
+}
+
+func (x IsolationLevel) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use IsolationLevel.Descriptor instead.
+func (IsolationLevel) EnumDescriptor() ([]byte, []int) {
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{2}
+}
+
 // Batches for any number of partitions led by this broker.
 type ProduceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -152,9 +206,11 @@ type ProduceRequest struct {
 	// How long to wait for replication before failing with TIMED_OUT, in milliseconds. Zero: the broker's default.
 	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// The batches by partition. A partition appears at most once.
-	Partitions    []*ProducePartition `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions []*ProducePartition `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Set if, and only if, the batches have the transactional attribute; see `TransactionService`.
+	TransactionalId string `protobuf:"bytes,5,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -213,6 +269,13 @@ func (x *ProduceRequest) GetPartitions() []*ProducePartition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *ProduceRequest) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
 }
 
 // Batches for one partition.
@@ -611,9 +674,11 @@ type FetchSettings struct {
 	MaxWaitMs uint32 `protobuf:"varint,3,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
 	// Rack of the client. If the leader is in another rack, it names a closer replica in `FetchedPartition.nearest_replica_id`.
 	// Empty: unknown.
-	Rack          string `protobuf:"bytes,4,opt,name=rack,proto3" json:"rack,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Rack string `protobuf:"bytes,4,opt,name=rack,proto3" json:"rack,omitempty"`
+	// Which records of transactions to read.
+	IsolationLevel IsolationLevel `protobuf:"varint,5,opt,name=isolation_level,json=isolationLevel,proto3,enum=millstream.v1.IsolationLevel" json:"isolation_level,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FetchSettings) Reset() {
@@ -672,6 +737,13 @@ func (x *FetchSettings) GetRack() string {
 		return x.Rack
 	}
 	return ""
+}
+
+func (x *FetchSettings) GetIsolationLevel() IsolationLevel {
+	if x != nil {
+		return x.IsolationLevel
+	}
+	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
 }
 
 // A position to read from.
@@ -909,6 +981,8 @@ type FetchedPartition struct {
 	// The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
 	// Unset: there is no such replica.
 	NearestReplicaId *uint32 `protobuf:"varint,12,opt,name=nearest_replica_id,json=nearestReplicaId,proto3,oneof" json:"nearest_replica_id,omitempty"`
+	// The last stable offset, at which a read_committed stream waits. Unset: it equals the high watermark.
+	LastStableOffset *uint64 `protobuf:"varint,14,opt,name=last_stable_offset,json=lastStableOffset,proto3,oneof" json:"last_stable_offset,omitempty"`
 	// The batches, in offset order. The first batch may start before the requested offset, so skip the records below that offset.
 	// Skip control batches entirely, and continue after their last offset.
 	Batches       []*RecordBatch `protobuf:"bytes,15,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -1033,6 +1107,13 @@ func (x *FetchedPartition) GetCostBytes() uint32 {
 func (x *FetchedPartition) GetNearestReplicaId() uint32 {
 	if x != nil && x.NearestReplicaId != nil {
 		return *x.NearestReplicaId
+	}
+	return 0
+}
+
+func (x *FetchedPartition) GetLastStableOffset() uint64 {
+	if x != nil && x.LastStableOffset != nil {
+		return *x.LastStableOffset
 	}
 	return 0
 }
@@ -1483,6 +1564,8 @@ type SubscribeRequest struct {
 	// Leader epoch of the last record read before `start`. If the log no longer has that record after an unclean election, the call
 	// fails with LOG_TRUNCATED. Requires a single partition, and an offset as `start`. Unset: not checked.
 	LastEpoch *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
+	// Which records of transactions to read.
+	IsolationLevel IsolationLevel `protobuf:"varint,11,opt,name=isolation_level,json=isolationLevel,proto3,enum=millstream.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this.
 	ReportGaps    bool `protobuf:"varint,1000,opt,name=report_gaps,json=reportGaps,proto3" json:"report_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1587,6 +1670,13 @@ func (x *SubscribeRequest) GetLastEpoch() uint32 {
 		return *x.LastEpoch
 	}
 	return 0
+}
+
+func (x *SubscribeRequest) GetIsolationLevel() IsolationLevel {
+	if x != nil {
+		return x.IsolationLevel
+	}
+	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
 }
 
 func (x *SubscribeRequest) GetReportGaps() bool {
@@ -2060,9 +2150,11 @@ type ListOffsetsRequest struct {
 	// What to look up, for each partition.
 	Queries []*OffsetQuery `protobuf:"bytes,1,rep,name=queries,proto3" json:"queries,omitempty"`
 	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
-	Forwarded     bool `protobuf:"varint,2,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Forwarded bool `protobuf:"varint,2,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
+	// With read_committed, `latest` is the last stable offset, and no lookup goes beyond it.
+	IsolationLevel IsolationLevel `protobuf:"varint,3,opt,name=isolation_level,json=isolationLevel,proto3,enum=millstream.v1.IsolationLevel" json:"isolation_level,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListOffsetsRequest) Reset() {
@@ -2107,6 +2199,13 @@ func (x *ListOffsetsRequest) GetForwarded() bool {
 		return x.Forwarded
 	}
 	return false
+}
+
+func (x *ListOffsetsRequest) GetIsolationLevel() IsolationLevel {
+	if x != nil {
+		return x.IsolationLevel
+	}
+	return IsolationLevel_ISOLATION_LEVEL_UNSPECIFIED
 }
 
 // One offset to look up.
@@ -2916,7 +3015,7 @@ var File_millstream_v1_broker_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/broker_service.proto\x12\rmillstream.v1\x1a\x1amillstream/v1/errors.proto\x1a\x1amillstream/v1/record.proto\"\xc0\x01\n" +
+	"\"millstream/v1/broker_service.proto\x12\rmillstream.v1\x1a\x1amillstream/v1/errors.proto\x1a\x1amillstream/v1/record.proto\"\xeb\x01\n" +
 	"\x0eProduceRequest\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12'\n" +
 	"\x04acks\x18\x02 \x01(\x0e2\x13.millstream.v1.AcksR\x04acks\x12\x1d\n" +
@@ -2924,7 +3023,8 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12?\n" +
 	"\n" +
 	"partitions\x18\x04 \x03(\v2\x1f.millstream.v1.ProducePartitionR\n" +
-	"partitions\"\xb8\x02\n" +
+	"partitions\x12)\n" +
+	"\x10transactional_id\x18\x05 \x01(\tR\x0ftransactionalId\"\xb8\x02\n" +
 	"\x10ProducePartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12&\n" +
@@ -2964,12 +3064,13 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\bsettings\x18\x01 \x01(\v2\x1c.millstream.v1.FetchSettingsR\bsettings\x12:\n" +
 	"\tpositions\x18\x02 \x03(\v2\x1c.millstream.v1.FetchPositionR\tpositions\x127\n" +
 	"\bremovals\x18\x03 \x03(\v2\x1b.millstream.v1.FetchRemovalR\bremovals\x12!\n" +
-	"\fcredit_bytes\x18\x04 \x01(\x04R\vcreditBytes\"\x90\x01\n" +
+	"\fcredit_bytes\x18\x04 \x01(\x04R\vcreditBytes\"\xd8\x01\n" +
 	"\rFetchSettings\x12.\n" +
 	"\x13max_partition_bytes\x18\x01 \x01(\rR\x11maxPartitionBytes\x12\x1b\n" +
 	"\tmin_bytes\x18\x02 \x01(\rR\bminBytes\x12\x1e\n" +
 	"\vmax_wait_ms\x18\x03 \x01(\rR\tmaxWaitMs\x12\x12\n" +
-	"\x04rack\x18\x04 \x01(\tR\x04rack\"\x98\x02\n" +
+	"\x04rack\x18\x04 \x01(\tR\x04rack\x12F\n" +
+	"\x0fisolation_level\x18\x05 \x01(\x0e2\x1d.millstream.v1.IsolationLevelR\x0eisolationLevel\"\x98\x02\n" +
 	"\rFetchPosition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -2989,7 +3090,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\rFetchResponse\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.millstream.v1.FetchedPartitionR\n" +
-	"partitions\"\xdf\x04\n" +
+	"partitions\"\xa9\x05\n" +
 	"\x10FetchedPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -3005,10 +3106,12 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x05retry\x18\v \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retry\x12\x1d\n" +
 	"\n" +
 	"cost_bytes\x18\r \x01(\rR\tcostBytes\x121\n" +
-	"\x12nearest_replica_id\x18\f \x01(\rH\x01R\x10nearestReplicaId\x88\x01\x01\x124\n" +
+	"\x12nearest_replica_id\x18\f \x01(\rH\x01R\x10nearestReplicaId\x88\x01\x01\x121\n" +
+	"\x12last_stable_offset\x18\x0e \x01(\x04H\x02R\x10lastStableOffset\x88\x01\x01\x124\n" +
 	"\abatches\x18\x0f \x03(\v2\x1a.millstream.v1.RecordBatchR\abatchesB\x13\n" +
 	"\x11_truncated_offsetB\x15\n" +
-	"\x13_nearest_replica_id\"\xe0\x03\n" +
+	"\x13_nearest_replica_idB\x15\n" +
+	"\x13_last_stable_offset\"\xe0\x03\n" +
 	"\x0ePublishRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x126\n" +
@@ -3050,7 +3153,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMsB\t\n" +
-	"\a_offset\"\xff\x02\n" +
+	"\a_offset\"\xc7\x03\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -3066,7 +3169,8 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\btopic_id\x18\t \x01(\fR\atopicId\x12\"\n" +
 	"\n" +
 	"last_epoch\x18\n" +
-	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01\x12 \n" +
+	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01\x12F\n" +
+	"\x0fisolation_level\x18\v \x01(\x0e2\x1d.millstream.v1.IsolationLevelR\x0eisolationLevel\x12 \n" +
 	"\vreport_gaps\x18\xe8\a \x01(\bR\n" +
 	"reportGapsB\r\n" +
 	"\v_last_epoch\"\xb5\x01\n" +
@@ -3100,10 +3204,11 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\n" +
 	"\bkey_formB\f\n" +
 	"\n" +
-	"value_form\"h\n" +
+	"value_form\"\xb0\x01\n" +
 	"\x12ListOffsetsRequest\x124\n" +
 	"\aqueries\x18\x01 \x03(\v2\x1a.millstream.v1.OffsetQueryR\aqueries\x12\x1c\n" +
-	"\tforwarded\x18\x02 \x01(\bR\tforwarded\"\x91\x01\n" +
+	"\tforwarded\x18\x02 \x01(\bR\tforwarded\x12F\n" +
+	"\x0fisolation_level\x18\x03 \x01(\x0e2\x1d.millstream.v1.IsolationLevelR\x0eisolationLevel\"\x91\x01\n" +
 	"\vOffsetQuery\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x12\x1c\n" +
@@ -3178,7 +3283,11 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x18DURABILITY_LEADER_MEMORY\x10\x01\x12\x1a\n" +
 	"\x16DURABILITY_LEADER_DISK\x10\x02\x12 \n" +
 	"\x1cDURABILITY_REPLICATED_MEMORY\x10\x03\x12\x1e\n" +
-	"\x1aDURABILITY_REPLICATED_DISK\x10\x042\xe9\x04\n" +
+	"\x1aDURABILITY_REPLICATED_DISK\x10\x04*{\n" +
+	"\x0eIsolationLevel\x12\x1f\n" +
+	"\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12$\n" +
+	" ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x01\x12\"\n" +
+	"\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x022\xe9\x04\n" +
 	"\rBrokerService\x12L\n" +
 	"\aProduce\x12\x1d.millstream.v1.ProduceRequest\x1a\x1e.millstream.v1.ProduceResponse(\x010\x01\x12K\n" +
 	"\x05Fetch\x12\x1b.millstream.v1.FetchRequest\x1a\x1c.millstream.v1.FetchResponse\"\x03\x90\x02\x01(\x010\x01\x12H\n" +
@@ -3201,102 +3310,106 @@ func file_millstream_v1_broker_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_broker_service_proto_rawDescData
 }
 
-var file_millstream_v1_broker_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_millstream_v1_broker_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_millstream_v1_broker_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_millstream_v1_broker_service_proto_goTypes = []any{
 	(Acks)(0),                       // 0: millstream.v1.Acks
 	(Durability)(0),                 // 1: millstream.v1.Durability
-	(*ProduceRequest)(nil),          // 2: millstream.v1.ProduceRequest
-	(*ProducePartition)(nil),        // 3: millstream.v1.ProducePartition
-	(*ProduceResponse)(nil),         // 4: millstream.v1.ProduceResponse
-	(*ProduceResult)(nil),           // 5: millstream.v1.ProduceResult
-	(*FetchRequest)(nil),            // 6: millstream.v1.FetchRequest
-	(*FetchSettings)(nil),           // 7: millstream.v1.FetchSettings
-	(*FetchPosition)(nil),           // 8: millstream.v1.FetchPosition
-	(*FetchRemoval)(nil),            // 9: millstream.v1.FetchRemoval
-	(*FetchResponse)(nil),           // 10: millstream.v1.FetchResponse
-	(*FetchedPartition)(nil),        // 11: millstream.v1.FetchedPartition
-	(*PublishRequest)(nil),          // 12: millstream.v1.PublishRequest
-	(*PublishRecord)(nil),           // 13: millstream.v1.PublishRecord
-	(*PublishResponse)(nil),         // 14: millstream.v1.PublishResponse
-	(*PublishedRecord)(nil),         // 15: millstream.v1.PublishedRecord
-	(*SubscribeRequest)(nil),        // 16: millstream.v1.SubscribeRequest
-	(*Position)(nil),                // 17: millstream.v1.Position
-	(*SubscribeResponse)(nil),       // 18: millstream.v1.SubscribeResponse
-	(*SubscribedGap)(nil),           // 19: millstream.v1.SubscribedGap
-	(*SubscribedRecord)(nil),        // 20: millstream.v1.SubscribedRecord
-	(*ListOffsetsRequest)(nil),      // 21: millstream.v1.ListOffsetsRequest
-	(*OffsetQuery)(nil),             // 22: millstream.v1.OffsetQuery
-	(*ListOffsetsResponse)(nil),     // 23: millstream.v1.ListOffsetsResponse
-	(*OffsetAnswer)(nil),            // 24: millstream.v1.OffsetAnswer
-	(*DeleteRecordsRequest)(nil),    // 25: millstream.v1.DeleteRecordsRequest
-	(*RecordDeletion)(nil),          // 26: millstream.v1.RecordDeletion
-	(*DeleteRecordsResponse)(nil),   // 27: millstream.v1.DeleteRecordsResponse
-	(*RecordDeletionResult)(nil),    // 28: millstream.v1.RecordDeletionResult
-	(*DescribeLogDirsRequest)(nil),  // 29: millstream.v1.DescribeLogDirsRequest
-	(*DescribeLogDirsResponse)(nil), // 30: millstream.v1.DescribeLogDirsResponse
-	(*LogDir)(nil),                  // 31: millstream.v1.LogDir
-	(*LogDirPartition)(nil),         // 32: millstream.v1.LogDirPartition
-	(*RecordBatch)(nil),             // 33: millstream.v1.RecordBatch
-	(ErrorReason)(0),                // 34: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                // 35: millstream.v1.RetryAdvice
-	(*Header)(nil),                  // 36: millstream.v1.Header
+	(IsolationLevel)(0),             // 2: millstream.v1.IsolationLevel
+	(*ProduceRequest)(nil),          // 3: millstream.v1.ProduceRequest
+	(*ProducePartition)(nil),        // 4: millstream.v1.ProducePartition
+	(*ProduceResponse)(nil),         // 5: millstream.v1.ProduceResponse
+	(*ProduceResult)(nil),           // 6: millstream.v1.ProduceResult
+	(*FetchRequest)(nil),            // 7: millstream.v1.FetchRequest
+	(*FetchSettings)(nil),           // 8: millstream.v1.FetchSettings
+	(*FetchPosition)(nil),           // 9: millstream.v1.FetchPosition
+	(*FetchRemoval)(nil),            // 10: millstream.v1.FetchRemoval
+	(*FetchResponse)(nil),           // 11: millstream.v1.FetchResponse
+	(*FetchedPartition)(nil),        // 12: millstream.v1.FetchedPartition
+	(*PublishRequest)(nil),          // 13: millstream.v1.PublishRequest
+	(*PublishRecord)(nil),           // 14: millstream.v1.PublishRecord
+	(*PublishResponse)(nil),         // 15: millstream.v1.PublishResponse
+	(*PublishedRecord)(nil),         // 16: millstream.v1.PublishedRecord
+	(*SubscribeRequest)(nil),        // 17: millstream.v1.SubscribeRequest
+	(*Position)(nil),                // 18: millstream.v1.Position
+	(*SubscribeResponse)(nil),       // 19: millstream.v1.SubscribeResponse
+	(*SubscribedGap)(nil),           // 20: millstream.v1.SubscribedGap
+	(*SubscribedRecord)(nil),        // 21: millstream.v1.SubscribedRecord
+	(*ListOffsetsRequest)(nil),      // 22: millstream.v1.ListOffsetsRequest
+	(*OffsetQuery)(nil),             // 23: millstream.v1.OffsetQuery
+	(*ListOffsetsResponse)(nil),     // 24: millstream.v1.ListOffsetsResponse
+	(*OffsetAnswer)(nil),            // 25: millstream.v1.OffsetAnswer
+	(*DeleteRecordsRequest)(nil),    // 26: millstream.v1.DeleteRecordsRequest
+	(*RecordDeletion)(nil),          // 27: millstream.v1.RecordDeletion
+	(*DeleteRecordsResponse)(nil),   // 28: millstream.v1.DeleteRecordsResponse
+	(*RecordDeletionResult)(nil),    // 29: millstream.v1.RecordDeletionResult
+	(*DescribeLogDirsRequest)(nil),  // 30: millstream.v1.DescribeLogDirsRequest
+	(*DescribeLogDirsResponse)(nil), // 31: millstream.v1.DescribeLogDirsResponse
+	(*LogDir)(nil),                  // 32: millstream.v1.LogDir
+	(*LogDirPartition)(nil),         // 33: millstream.v1.LogDirPartition
+	(*RecordBatch)(nil),             // 34: millstream.v1.RecordBatch
+	(ErrorReason)(0),                // 35: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                // 36: millstream.v1.RetryAdvice
+	(*Header)(nil),                  // 37: millstream.v1.Header
 }
 var file_millstream_v1_broker_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.ProduceRequest.acks:type_name -> millstream.v1.Acks
-	3,  // 1: millstream.v1.ProduceRequest.partitions:type_name -> millstream.v1.ProducePartition
-	33, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
-	5,  // 3: millstream.v1.ProduceResponse.results:type_name -> millstream.v1.ProduceResult
-	34, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
+	4,  // 1: millstream.v1.ProduceRequest.partitions:type_name -> millstream.v1.ProducePartition
+	34, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
+	6,  // 3: millstream.v1.ProduceResponse.results:type_name -> millstream.v1.ProduceResult
+	35, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
 	1,  // 5: millstream.v1.ProduceResult.durability:type_name -> millstream.v1.Durability
-	35, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
-	7,  // 7: millstream.v1.FetchRequest.settings:type_name -> millstream.v1.FetchSettings
-	8,  // 8: millstream.v1.FetchRequest.positions:type_name -> millstream.v1.FetchPosition
-	9,  // 9: millstream.v1.FetchRequest.removals:type_name -> millstream.v1.FetchRemoval
-	11, // 10: millstream.v1.FetchResponse.partitions:type_name -> millstream.v1.FetchedPartition
-	34, // 11: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
-	35, // 12: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
-	33, // 13: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
-	13, // 14: millstream.v1.PublishRequest.records:type_name -> millstream.v1.PublishRecord
-	0,  // 15: millstream.v1.PublishRequest.acks:type_name -> millstream.v1.Acks
-	36, // 16: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
-	15, // 17: millstream.v1.PublishResponse.records:type_name -> millstream.v1.PublishedRecord
-	1,  // 18: millstream.v1.PublishResponse.durability:type_name -> millstream.v1.Durability
-	17, // 19: millstream.v1.SubscribeRequest.start:type_name -> millstream.v1.Position
-	17, // 20: millstream.v1.SubscribeRequest.stop:type_name -> millstream.v1.Position
-	20, // 21: millstream.v1.SubscribeResponse.records:type_name -> millstream.v1.SubscribedRecord
-	19, // 22: millstream.v1.SubscribeResponse.gap:type_name -> millstream.v1.SubscribedGap
-	36, // 23: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
-	22, // 24: millstream.v1.ListOffsetsRequest.queries:type_name -> millstream.v1.OffsetQuery
-	17, // 25: millstream.v1.OffsetQuery.position:type_name -> millstream.v1.Position
-	24, // 26: millstream.v1.ListOffsetsResponse.answers:type_name -> millstream.v1.OffsetAnswer
-	34, // 27: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
-	35, // 28: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
-	26, // 29: millstream.v1.DeleteRecordsRequest.deletions:type_name -> millstream.v1.RecordDeletion
-	28, // 30: millstream.v1.DeleteRecordsResponse.results:type_name -> millstream.v1.RecordDeletionResult
-	34, // 31: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
-	35, // 32: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
-	31, // 33: millstream.v1.DescribeLogDirsResponse.log_dirs:type_name -> millstream.v1.LogDir
-	32, // 34: millstream.v1.LogDir.partitions:type_name -> millstream.v1.LogDirPartition
-	2,  // 35: millstream.v1.BrokerService.Produce:input_type -> millstream.v1.ProduceRequest
-	6,  // 36: millstream.v1.BrokerService.Fetch:input_type -> millstream.v1.FetchRequest
-	12, // 37: millstream.v1.BrokerService.Publish:input_type -> millstream.v1.PublishRequest
-	16, // 38: millstream.v1.BrokerService.Subscribe:input_type -> millstream.v1.SubscribeRequest
-	21, // 39: millstream.v1.BrokerService.ListOffsets:input_type -> millstream.v1.ListOffsetsRequest
-	25, // 40: millstream.v1.BrokerService.DeleteRecords:input_type -> millstream.v1.DeleteRecordsRequest
-	29, // 41: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
-	4,  // 42: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
-	10, // 43: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
-	14, // 44: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
-	18, // 45: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
-	23, // 46: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
-	27, // 47: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
-	30, // 48: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
-	42, // [42:49] is the sub-list for method output_type
-	35, // [35:42] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	36, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
+	8,  // 7: millstream.v1.FetchRequest.settings:type_name -> millstream.v1.FetchSettings
+	9,  // 8: millstream.v1.FetchRequest.positions:type_name -> millstream.v1.FetchPosition
+	10, // 9: millstream.v1.FetchRequest.removals:type_name -> millstream.v1.FetchRemoval
+	2,  // 10: millstream.v1.FetchSettings.isolation_level:type_name -> millstream.v1.IsolationLevel
+	12, // 11: millstream.v1.FetchResponse.partitions:type_name -> millstream.v1.FetchedPartition
+	35, // 12: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
+	36, // 13: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
+	34, // 14: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
+	14, // 15: millstream.v1.PublishRequest.records:type_name -> millstream.v1.PublishRecord
+	0,  // 16: millstream.v1.PublishRequest.acks:type_name -> millstream.v1.Acks
+	37, // 17: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
+	16, // 18: millstream.v1.PublishResponse.records:type_name -> millstream.v1.PublishedRecord
+	1,  // 19: millstream.v1.PublishResponse.durability:type_name -> millstream.v1.Durability
+	18, // 20: millstream.v1.SubscribeRequest.start:type_name -> millstream.v1.Position
+	18, // 21: millstream.v1.SubscribeRequest.stop:type_name -> millstream.v1.Position
+	2,  // 22: millstream.v1.SubscribeRequest.isolation_level:type_name -> millstream.v1.IsolationLevel
+	21, // 23: millstream.v1.SubscribeResponse.records:type_name -> millstream.v1.SubscribedRecord
+	20, // 24: millstream.v1.SubscribeResponse.gap:type_name -> millstream.v1.SubscribedGap
+	37, // 25: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
+	23, // 26: millstream.v1.ListOffsetsRequest.queries:type_name -> millstream.v1.OffsetQuery
+	2,  // 27: millstream.v1.ListOffsetsRequest.isolation_level:type_name -> millstream.v1.IsolationLevel
+	18, // 28: millstream.v1.OffsetQuery.position:type_name -> millstream.v1.Position
+	25, // 29: millstream.v1.ListOffsetsResponse.answers:type_name -> millstream.v1.OffsetAnswer
+	35, // 30: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
+	36, // 31: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
+	27, // 32: millstream.v1.DeleteRecordsRequest.deletions:type_name -> millstream.v1.RecordDeletion
+	29, // 33: millstream.v1.DeleteRecordsResponse.results:type_name -> millstream.v1.RecordDeletionResult
+	35, // 34: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
+	36, // 35: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
+	32, // 36: millstream.v1.DescribeLogDirsResponse.log_dirs:type_name -> millstream.v1.LogDir
+	33, // 37: millstream.v1.LogDir.partitions:type_name -> millstream.v1.LogDirPartition
+	3,  // 38: millstream.v1.BrokerService.Produce:input_type -> millstream.v1.ProduceRequest
+	7,  // 39: millstream.v1.BrokerService.Fetch:input_type -> millstream.v1.FetchRequest
+	13, // 40: millstream.v1.BrokerService.Publish:input_type -> millstream.v1.PublishRequest
+	17, // 41: millstream.v1.BrokerService.Subscribe:input_type -> millstream.v1.SubscribeRequest
+	22, // 42: millstream.v1.BrokerService.ListOffsets:input_type -> millstream.v1.ListOffsetsRequest
+	26, // 43: millstream.v1.BrokerService.DeleteRecords:input_type -> millstream.v1.DeleteRecordsRequest
+	30, // 44: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
+	5,  // 45: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
+	11, // 46: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
+	15, // 47: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
+	19, // 48: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
+	24, // 49: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
+	28, // 50: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
+	31, // 51: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_broker_service_proto_init() }
@@ -3340,7 +3453,7 @@ func file_millstream_v1_broker_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_broker_service_proto_rawDesc), len(file_millstream_v1_broker_service_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,

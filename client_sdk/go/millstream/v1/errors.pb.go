@@ -173,6 +173,23 @@ const (
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 64
 	// The user, SCRAM credential or API token to delete does not exist; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_CREDENTIAL ErrorReason = 65
+	// Another producer has taken over this transactional id; definite, fatal for the producer.
+	ErrorReason_ERROR_REASON_PRODUCER_FENCED ErrorReason = 66
+	// The request is not allowed in the transaction's current state; definite.
+	ErrorReason_ERROR_REASON_INVALID_TRANSACTION_STATE ErrorReason = 67
+	// The markers of the previous transaction are still being written; definite, retriable.
+	ErrorReason_ERROR_REASON_CONCURRENT_TRANSACTIONS ErrorReason = 68
+	// The transaction timeout is zero or exceeds transaction.max.timeout.ms; definite.
+	ErrorReason_ERROR_REASON_INVALID_TRANSACTION_TIMEOUT ErrorReason = 69
+	// The transactional id has never been used, or has expired; definite.
+	ErrorReason_ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID ErrorReason = 70
+	// The producer id does not belong to the transactional id, usually because the transactional id has expired; definite.
+	ErrorReason_ERROR_REASON_INVALID_PRODUCER_ID_MAPPING ErrorReason = 71
+	// A transaction has a pending offset for one of the partitions; definite, retriable.
+	ErrorReason_ERROR_REASON_UNSTABLE_OFFSET_COMMIT ErrorReason = 72
+	// The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
+	// has aborted too.
+	ErrorReason_ERROR_REASON_TRANSACTION_ABORTED ErrorReason = 73
 )
 
 // Enum value maps for ErrorReason.
@@ -244,6 +261,14 @@ var (
 		63: "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT",
 		64: "ERROR_REASON_UNAUTHENTICATED",
 		65: "ERROR_REASON_UNKNOWN_CREDENTIAL",
+		66: "ERROR_REASON_PRODUCER_FENCED",
+		67: "ERROR_REASON_INVALID_TRANSACTION_STATE",
+		68: "ERROR_REASON_CONCURRENT_TRANSACTIONS",
+		69: "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT",
+		70: "ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID",
+		71: "ERROR_REASON_INVALID_PRODUCER_ID_MAPPING",
+		72: "ERROR_REASON_UNSTABLE_OFFSET_COMMIT",
+		73: "ERROR_REASON_TRANSACTION_ABORTED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                      0,
@@ -312,6 +337,14 @@ var (
 		"ERROR_REASON_INVALID_REPLICA_ASSIGNMENT":       63,
 		"ERROR_REASON_UNAUTHENTICATED":                  64,
 		"ERROR_REASON_UNKNOWN_CREDENTIAL":               65,
+		"ERROR_REASON_PRODUCER_FENCED":                  66,
+		"ERROR_REASON_INVALID_TRANSACTION_STATE":        67,
+		"ERROR_REASON_CONCURRENT_TRANSACTIONS":          68,
+		"ERROR_REASON_INVALID_TRANSACTION_TIMEOUT":      69,
+		"ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID":         70,
+		"ERROR_REASON_INVALID_PRODUCER_ID_MAPPING":      71,
+		"ERROR_REASON_UNSTABLE_OFFSET_COMMIT":           72,
+		"ERROR_REASON_TRANSACTION_ABORTED":              73,
 	}
 )
 
@@ -408,7 +441,7 @@ var File_millstream_v1_errors_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\xbe\x12\n" +
+	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\x8c\x15\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERROR_REASON_INTERNAL\x10\x01\x12 \n" +
@@ -476,7 +509,15 @@ const file_millstream_v1_errors_proto_rawDesc = "" +
 	"(ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS\x10>\x12+\n" +
 	"'ERROR_REASON_INVALID_REPLICA_ASSIGNMENT\x10?\x12 \n" +
 	"\x1cERROR_REASON_UNAUTHENTICATED\x10@\x12#\n" +
-	"\x1fERROR_REASON_UNKNOWN_CREDENTIAL\x10A*{\n" +
+	"\x1fERROR_REASON_UNKNOWN_CREDENTIAL\x10A\x12 \n" +
+	"\x1cERROR_REASON_PRODUCER_FENCED\x10B\x12*\n" +
+	"&ERROR_REASON_INVALID_TRANSACTION_STATE\x10C\x12(\n" +
+	"$ERROR_REASON_CONCURRENT_TRANSACTIONS\x10D\x12,\n" +
+	"(ERROR_REASON_INVALID_TRANSACTION_TIMEOUT\x10E\x12)\n" +
+	"%ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID\x10F\x12,\n" +
+	"(ERROR_REASON_INVALID_PRODUCER_ID_MAPPING\x10G\x12'\n" +
+	"#ERROR_REASON_UNSTABLE_OFFSET_COMMIT\x10H\x12$\n" +
+	" ERROR_REASON_TRANSACTION_ABORTED\x10I*{\n" +
 	"\vRetryAdvice\x12\x1c\n" +
 	"\x18RETRY_ADVICE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12RETRY_ADVICE_NEVER\x10\x01\x12\x16\n" +

@@ -1417,7 +1417,10 @@ type FetchOffsetsRequest struct {
 	// Id of the group.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// The partitions to read. Empty: all partitions with a committed offset.
-	Partitions    []*TopicPartitions `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*TopicPartitions `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Fail with UNSTABLE_OFFSET_COMMIT while a transaction has a pending offset for one of the partitions. A consumer that is about
+	// to read from these offsets should set it.
+	RequireStable bool `protobuf:"varint,3,opt,name=require_stable,json=requireStable,proto3" json:"require_stable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1464,6 +1467,13 @@ func (x *FetchOffsetsRequest) GetPartitions() []*TopicPartitions {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *FetchOffsetsRequest) GetRequireStable() bool {
+	if x != nil {
+		return x.RequireStable
+	}
+	return false
 }
 
 // Committed offsets.
@@ -1731,6 +1741,144 @@ func (x *CommitOffsetsResponse) GetResults() []*OffsetCommitResult {
 	return nil
 }
 
+// Offsets to commit together with a transaction.
+type CommitTransactionOffsetsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id of the group.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// The offsets.
+	Offsets []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	// The producer's transactional id.
+	TransactionalId string `protobuf:"bytes,3,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	// The producer id and the epoch of the transaction.
+	Producer *ProducerEpoch `protobuf:"bytes,4,opt,name=producer,proto3" json:"producer,omitempty"`
+	// Id of the member that has read the records. Empty for a consumer with manually assigned partitions.
+	MemberId string `protobuf:"bytes,5,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// Epoch of that member. The call fails with FENCED_MEMBER_EPOCH unless the member has owned all of the partitions since this
+	// epoch.
+	MemberEpoch   uint32 `protobuf:"varint,6,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitTransactionOffsetsRequest) Reset() {
+	*x = CommitTransactionOffsetsRequest{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitTransactionOffsetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitTransactionOffsetsRequest) ProtoMessage() {}
+
+func (x *CommitTransactionOffsetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitTransactionOffsetsRequest.ProtoReflect.Descriptor instead.
+func (*CommitTransactionOffsetsRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CommitTransactionOffsetsRequest) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *CommitTransactionOffsetsRequest) GetOffsets() []*OffsetCommit {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *CommitTransactionOffsetsRequest) GetTransactionalId() string {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return ""
+}
+
+func (x *CommitTransactionOffsetsRequest) GetProducer() *ProducerEpoch {
+	if x != nil {
+		return x.Producer
+	}
+	return nil
+}
+
+func (x *CommitTransactionOffsetsRequest) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *CommitTransactionOffsetsRequest) GetMemberEpoch() uint32 {
+	if x != nil {
+		return x.MemberEpoch
+	}
+	return 0
+}
+
+// The results of adding offsets to a transaction.
+type CommitTransactionOffsetsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One result per offset, in order.
+	Results       []*OffsetCommitResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitTransactionOffsetsResponse) Reset() {
+	*x = CommitTransactionOffsetsResponse{}
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitTransactionOffsetsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitTransactionOffsetsResponse) ProtoMessage() {}
+
+func (x *CommitTransactionOffsetsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitTransactionOffsetsResponse.ProtoReflect.Descriptor instead.
+func (*CommitTransactionOffsetsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CommitTransactionOffsetsResponse) GetResults() []*OffsetCommitResult {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // Offsets to reset.
 type ResetOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1751,7 +1899,7 @@ type ResetOffsetsRequest struct {
 
 func (x *ResetOffsetsRequest) Reset() {
 	*x = ResetOffsetsRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1911,7 @@ func (x *ResetOffsetsRequest) String() string {
 func (*ResetOffsetsRequest) ProtoMessage() {}
 
 func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1924,7 @@ func (x *ResetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResetOffsetsRequest) GetGroupId() string {
@@ -1825,7 +1973,7 @@ type ResetOffsetsResponse struct {
 
 func (x *ResetOffsetsResponse) Reset() {
 	*x = ResetOffsetsResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +1985,7 @@ func (x *ResetOffsetsResponse) String() string {
 func (*ResetOffsetsResponse) ProtoMessage() {}
 
 func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +1998,7 @@ func (x *ResetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ResetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResetOffsetsResponse) GetResults() []*OffsetCommitResult {
@@ -1873,7 +2021,7 @@ type DeleteOffsetsRequest struct {
 
 func (x *DeleteOffsetsRequest) Reset() {
 	*x = DeleteOffsetsRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +2033,7 @@ func (x *DeleteOffsetsRequest) String() string {
 func (*DeleteOffsetsRequest) ProtoMessage() {}
 
 func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +2046,7 @@ func (x *DeleteOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteOffsetsRequest) GetGroupId() string {
@@ -1924,7 +2072,7 @@ type DeleteOffsetsResponse struct {
 
 func (x *DeleteOffsetsResponse) Reset() {
 	*x = DeleteOffsetsResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2084,7 @@ func (x *DeleteOffsetsResponse) String() string {
 func (*DeleteOffsetsResponse) ProtoMessage() {}
 
 func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2097,7 @@ func (x *DeleteOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{25}
 }
 
 // Requests a page of groups.
@@ -1967,7 +2115,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2127,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2140,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListGroupsRequest) GetStates() []GroupState {
@@ -2029,7 +2177,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2189,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2202,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupSummary {
@@ -2086,7 +2234,7 @@ type GroupSummary struct {
 
 func (x *GroupSummary) Reset() {
 	*x = GroupSummary{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2246,7 @@ func (x *GroupSummary) String() string {
 func (*GroupSummary) ProtoMessage() {}
 
 func (x *GroupSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2259,7 @@ func (x *GroupSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSummary.ProtoReflect.Descriptor instead.
 func (*GroupSummary) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{26}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GroupSummary) GetGroupId() string {
@@ -2146,7 +2294,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2306,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2319,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{27}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DescribeGroupRequest) GetGroupId() string {
@@ -2204,7 +2352,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2364,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2377,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{28}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DescribeGroupResponse) GetGroupId() string {
@@ -2302,7 +2450,7 @@ type GroupChange struct {
 
 func (x *GroupChange) Reset() {
 	*x = GroupChange{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2462,7 @@ func (x *GroupChange) String() string {
 func (*GroupChange) ProtoMessage() {}
 
 func (x *GroupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2475,7 @@ func (x *GroupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupChange.ProtoReflect.Descriptor instead.
 func (*GroupChange) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{29}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GroupChange) GetTimestampMs() int64 {
@@ -2397,7 +2545,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2557,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[30]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2570,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{30}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GroupMember) GetMemberId() string {
@@ -2497,7 +2645,7 @@ type DescribeLagRequest struct {
 
 func (x *DescribeLagRequest) Reset() {
 	*x = DescribeLagRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2509,7 +2657,7 @@ func (x *DescribeLagRequest) String() string {
 func (*DescribeLagRequest) ProtoMessage() {}
 
 func (x *DescribeLagRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[31]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2522,7 +2670,7 @@ func (x *DescribeLagRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLagRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLagRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{31}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DescribeLagRequest) GetGroupIds() []string {
@@ -2561,7 +2709,7 @@ type DescribeLagResponse struct {
 
 func (x *DescribeLagResponse) Reset() {
 	*x = DescribeLagResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2721,7 @@ func (x *DescribeLagResponse) String() string {
 func (*DescribeLagResponse) ProtoMessage() {}
 
 func (x *DescribeLagResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[32]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2734,7 @@ func (x *DescribeLagResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLagResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLagResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{32}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DescribeLagResponse) GetGroups() []*GroupLag {
@@ -2635,7 +2783,7 @@ type GroupLag struct {
 
 func (x *GroupLag) Reset() {
 	*x = GroupLag{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2647,7 +2795,7 @@ func (x *GroupLag) String() string {
 func (*GroupLag) ProtoMessage() {}
 
 func (x *GroupLag) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[33]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2660,7 +2808,7 @@ func (x *GroupLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLag.ProtoReflect.Descriptor instead.
 func (*GroupLag) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{33}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *GroupLag) GetGroupId() string {
@@ -2743,7 +2891,7 @@ type PartitionLag struct {
 
 func (x *PartitionLag) Reset() {
 	*x = PartitionLag{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,7 +2903,7 @@ func (x *PartitionLag) String() string {
 func (*PartitionLag) ProtoMessage() {}
 
 func (x *PartitionLag) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[34]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2768,7 +2916,7 @@ func (x *PartitionLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionLag.ProtoReflect.Descriptor instead.
 func (*PartitionLag) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{34}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PartitionLag) GetTopic() string {
@@ -2831,7 +2979,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2991,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[35]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3004,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{35}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DeleteGroupRequest) GetGroupId() string {
@@ -2875,7 +3023,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +3035,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[36]
+	mi := &file_millstream_v1_group_coordinator_service_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,14 +3048,14 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{36}
+	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{38}
 }
 
 var File_millstream_v1_group_coordinator_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\n" +
-	"-millstream/v1/group_coordinator_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\x8a\x02\n" +
+	"-millstream/v1/group_coordinator_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a'millstream/v1/transaction_service.proto\"\x8a\x02\n" +
 	"\x0eSessionRequest\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12)\n" +
 	"\x04join\x18\x02 \x01(\v2\x13.millstream.v1.JoinH\x00R\x04join\x128\n" +
@@ -3005,12 +3153,13 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x120\n" +
 	"\x05retry\x18\x06 \x01(\x0e2\x1a.millstream.v1.RetryAdviceR\x05retry\x12\x1b\n" +
 	"\x06offset\x18\a \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
-	"\a_offset\"p\n" +
+	"\a_offset\"\x97\x01\n" +
 	"\x13FetchOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12>\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x1e.millstream.v1.TopicPartitionsR\n" +
-	"partitions\"P\n" +
+	"partitions\x12%\n" +
+	"\x0erequire_stable\x18\x03 \x01(\bR\rrequireStable\"P\n" +
 	"\x14FetchOffsetsResponse\x128\n" +
 	"\aoffsets\x18\x01 \x03(\v2\x1e.millstream.v1.CommittedOffsetR\aoffsets\"\xd1\x02\n" +
 	"\x0fCommittedOffset\x12\x14\n" +
@@ -3030,6 +3179,15 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\"T\n" +
 	"\x15CommitOffsetsResponse\x12;\n" +
+	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\x98\x02\n" +
+	"\x1fCommitTransactionOffsetsRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
+	"\aoffsets\x18\x02 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\x12)\n" +
+	"\x10transactional_id\x18\x03 \x01(\tR\x0ftransactionalId\x128\n" +
+	"\bproducer\x18\x04 \x01(\v2\x1c.millstream.v1.ProducerEpochR\bproducer\x12\x1b\n" +
+	"\tmember_id\x18\x05 \x01(\tR\bmemberId\x12!\n" +
+	"\fmember_epoch\x18\x06 \x01(\rR\vmemberEpoch\"_\n" +
+	" CommitTransactionOffsetsResponse\x12;\n" +
 	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"\xcd\x01\n" +
 	"\x13ResetOffsetsRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x125\n" +
@@ -3141,11 +3299,12 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x11GROUP_STATE_EMPTY\x10\x01\x12\x19\n" +
 	"\x15GROUP_STATE_ASSIGNING\x10\x02\x12\x1b\n" +
 	"\x17GROUP_STATE_RECONCILING\x10\x03\x12\x16\n" +
-	"\x12GROUP_STATE_STABLE\x10\x042\xc0\x06\n" +
+	"\x12GROUP_STATE_STABLE\x10\x042\xbd\a\n" +
 	"\x17GroupCoordinatorService\x12L\n" +
 	"\aSession\x12\x1d.millstream.v1.SessionRequest\x1a\x1e.millstream.v1.SessionResponse(\x010\x01\x12\\\n" +
 	"\fFetchOffsets\x12\".millstream.v1.FetchOffsetsRequest\x1a#.millstream.v1.FetchOffsetsResponse\"\x03\x90\x02\x01\x12Z\n" +
-	"\rCommitOffsets\x12#.millstream.v1.CommitOffsetsRequest\x1a$.millstream.v1.CommitOffsetsResponse\x12W\n" +
+	"\rCommitOffsets\x12#.millstream.v1.CommitOffsetsRequest\x1a$.millstream.v1.CommitOffsetsResponse\x12{\n" +
+	"\x18CommitTransactionOffsets\x12..millstream.v1.CommitTransactionOffsetsRequest\x1a/.millstream.v1.CommitTransactionOffsetsResponse\x12W\n" +
 	"\fResetOffsets\x12\".millstream.v1.ResetOffsetsRequest\x1a#.millstream.v1.ResetOffsetsResponse\x12Z\n" +
 	"\rDeleteOffsets\x12#.millstream.v1.DeleteOffsetsRequest\x1a$.millstream.v1.DeleteOffsetsResponse\x12V\n" +
 	"\n" +
@@ -3168,50 +3327,53 @@ func file_millstream_v1_group_coordinator_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_group_coordinator_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_millstream_v1_group_coordinator_service_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_millstream_v1_group_coordinator_service_proto_goTypes = []any{
-	(AssignmentReason)(0),         // 0: millstream.v1.AssignmentReason
-	(GroupState)(0),               // 1: millstream.v1.GroupState
-	(*SessionRequest)(nil),        // 2: millstream.v1.SessionRequest
-	(*SessionResponse)(nil),       // 3: millstream.v1.SessionResponse
-	(*Join)(nil),                  // 4: millstream.v1.Join
-	(*TopicPartitions)(nil),       // 5: millstream.v1.TopicPartitions
-	(*Joined)(nil),                // 6: millstream.v1.Joined
-	(*Heartbeat)(nil),             // 7: millstream.v1.Heartbeat
-	(*HeartbeatAck)(nil),          // 8: millstream.v1.HeartbeatAck
-	(*Assignment)(nil),            // 9: millstream.v1.Assignment
-	(*SessionCommit)(nil),         // 10: millstream.v1.SessionCommit
-	(*SessionCommitResult)(nil),   // 11: millstream.v1.SessionCommitResult
-	(*Leave)(nil),                 // 12: millstream.v1.Leave
-	(*Left)(nil),                  // 13: millstream.v1.Left
-	(*OffsetRange)(nil),           // 14: millstream.v1.OffsetRange
-	(*OffsetCommit)(nil),          // 15: millstream.v1.OffsetCommit
-	(*OffsetCommitResult)(nil),    // 16: millstream.v1.OffsetCommitResult
-	(*FetchOffsetsRequest)(nil),   // 17: millstream.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),  // 18: millstream.v1.FetchOffsetsResponse
-	(*CommittedOffset)(nil),       // 19: millstream.v1.CommittedOffset
-	(*CommitOffsetsRequest)(nil),  // 20: millstream.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil), // 21: millstream.v1.CommitOffsetsResponse
-	(*ResetOffsetsRequest)(nil),   // 22: millstream.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),  // 23: millstream.v1.ResetOffsetsResponse
-	(*DeleteOffsetsRequest)(nil),  // 24: millstream.v1.DeleteOffsetsRequest
-	(*DeleteOffsetsResponse)(nil), // 25: millstream.v1.DeleteOffsetsResponse
-	(*ListGroupsRequest)(nil),     // 26: millstream.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),    // 27: millstream.v1.ListGroupsResponse
-	(*GroupSummary)(nil),          // 28: millstream.v1.GroupSummary
-	(*DescribeGroupRequest)(nil),  // 29: millstream.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil), // 30: millstream.v1.DescribeGroupResponse
-	(*GroupChange)(nil),           // 31: millstream.v1.GroupChange
-	(*GroupMember)(nil),           // 32: millstream.v1.GroupMember
-	(*DescribeLagRequest)(nil),    // 33: millstream.v1.DescribeLagRequest
-	(*DescribeLagResponse)(nil),   // 34: millstream.v1.DescribeLagResponse
-	(*GroupLag)(nil),              // 35: millstream.v1.GroupLag
-	(*PartitionLag)(nil),          // 36: millstream.v1.PartitionLag
-	(*DeleteGroupRequest)(nil),    // 37: millstream.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),   // 38: millstream.v1.DeleteGroupResponse
-	(ErrorReason)(0),              // 39: millstream.v1.ErrorReason
-	(RetryAdvice)(0),              // 40: millstream.v1.RetryAdvice
-	(*Position)(nil),              // 41: millstream.v1.Position
+	(AssignmentReason)(0),                    // 0: millstream.v1.AssignmentReason
+	(GroupState)(0),                          // 1: millstream.v1.GroupState
+	(*SessionRequest)(nil),                   // 2: millstream.v1.SessionRequest
+	(*SessionResponse)(nil),                  // 3: millstream.v1.SessionResponse
+	(*Join)(nil),                             // 4: millstream.v1.Join
+	(*TopicPartitions)(nil),                  // 5: millstream.v1.TopicPartitions
+	(*Joined)(nil),                           // 6: millstream.v1.Joined
+	(*Heartbeat)(nil),                        // 7: millstream.v1.Heartbeat
+	(*HeartbeatAck)(nil),                     // 8: millstream.v1.HeartbeatAck
+	(*Assignment)(nil),                       // 9: millstream.v1.Assignment
+	(*SessionCommit)(nil),                    // 10: millstream.v1.SessionCommit
+	(*SessionCommitResult)(nil),              // 11: millstream.v1.SessionCommitResult
+	(*Leave)(nil),                            // 12: millstream.v1.Leave
+	(*Left)(nil),                             // 13: millstream.v1.Left
+	(*OffsetRange)(nil),                      // 14: millstream.v1.OffsetRange
+	(*OffsetCommit)(nil),                     // 15: millstream.v1.OffsetCommit
+	(*OffsetCommitResult)(nil),               // 16: millstream.v1.OffsetCommitResult
+	(*FetchOffsetsRequest)(nil),              // 17: millstream.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),             // 18: millstream.v1.FetchOffsetsResponse
+	(*CommittedOffset)(nil),                  // 19: millstream.v1.CommittedOffset
+	(*CommitOffsetsRequest)(nil),             // 20: millstream.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),            // 21: millstream.v1.CommitOffsetsResponse
+	(*CommitTransactionOffsetsRequest)(nil),  // 22: millstream.v1.CommitTransactionOffsetsRequest
+	(*CommitTransactionOffsetsResponse)(nil), // 23: millstream.v1.CommitTransactionOffsetsResponse
+	(*ResetOffsetsRequest)(nil),              // 24: millstream.v1.ResetOffsetsRequest
+	(*ResetOffsetsResponse)(nil),             // 25: millstream.v1.ResetOffsetsResponse
+	(*DeleteOffsetsRequest)(nil),             // 26: millstream.v1.DeleteOffsetsRequest
+	(*DeleteOffsetsResponse)(nil),            // 27: millstream.v1.DeleteOffsetsResponse
+	(*ListGroupsRequest)(nil),                // 28: millstream.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),               // 29: millstream.v1.ListGroupsResponse
+	(*GroupSummary)(nil),                     // 30: millstream.v1.GroupSummary
+	(*DescribeGroupRequest)(nil),             // 31: millstream.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),            // 32: millstream.v1.DescribeGroupResponse
+	(*GroupChange)(nil),                      // 33: millstream.v1.GroupChange
+	(*GroupMember)(nil),                      // 34: millstream.v1.GroupMember
+	(*DescribeLagRequest)(nil),               // 35: millstream.v1.DescribeLagRequest
+	(*DescribeLagResponse)(nil),              // 36: millstream.v1.DescribeLagResponse
+	(*GroupLag)(nil),                         // 37: millstream.v1.GroupLag
+	(*PartitionLag)(nil),                     // 38: millstream.v1.PartitionLag
+	(*DeleteGroupRequest)(nil),               // 39: millstream.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),              // 40: millstream.v1.DeleteGroupResponse
+	(ErrorReason)(0),                         // 41: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                         // 42: millstream.v1.RetryAdvice
+	(*ProducerEpoch)(nil),                    // 43: millstream.v1.ProducerEpoch
+	(*Position)(nil),                         // 44: millstream.v1.Position
 }
 var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	4,  // 0: millstream.v1.SessionRequest.join:type_name -> millstream.v1.Join
@@ -3231,52 +3393,57 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	15, // 14: millstream.v1.SessionCommit.offsets:type_name -> millstream.v1.OffsetCommit
 	16, // 15: millstream.v1.SessionCommitResult.results:type_name -> millstream.v1.OffsetCommitResult
 	14, // 16: millstream.v1.OffsetCommit.ranges:type_name -> millstream.v1.OffsetRange
-	39, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
-	40, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
+	41, // 17: millstream.v1.OffsetCommitResult.error:type_name -> millstream.v1.ErrorReason
+	42, // 18: millstream.v1.OffsetCommitResult.retry:type_name -> millstream.v1.RetryAdvice
 	5,  // 19: millstream.v1.FetchOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
 	19, // 20: millstream.v1.FetchOffsetsResponse.offsets:type_name -> millstream.v1.CommittedOffset
 	14, // 21: millstream.v1.CommittedOffset.ranges:type_name -> millstream.v1.OffsetRange
 	15, // 22: millstream.v1.CommitOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
 	16, // 23: millstream.v1.CommitOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	15, // 24: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
-	41, // 25: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
-	16, // 26: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
-	5,  // 27: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
-	1,  // 28: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
-	28, // 29: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
-	1,  // 30: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
-	1,  // 31: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
-	32, // 32: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
-	31, // 33: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
-	0,  // 34: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
-	5,  // 35: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
-	5,  // 36: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
-	35, // 37: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
-	1,  // 38: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
-	36, // 39: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
-	2,  // 40: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
-	17, // 41: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
-	20, // 42: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
-	22, // 43: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
-	24, // 44: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
-	26, // 45: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
-	29, // 46: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
-	33, // 47: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
-	37, // 48: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
-	3,  // 49: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
-	18, // 50: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
-	21, // 51: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
-	23, // 52: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
-	25, // 53: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
-	27, // 54: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
-	30, // 55: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
-	34, // 56: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
-	38, // 57: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
-	49, // [49:58] is the sub-list for method output_type
-	40, // [40:49] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	15, // 24: millstream.v1.CommitTransactionOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
+	43, // 25: millstream.v1.CommitTransactionOffsetsRequest.producer:type_name -> millstream.v1.ProducerEpoch
+	16, // 26: millstream.v1.CommitTransactionOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
+	15, // 27: millstream.v1.ResetOffsetsRequest.offsets:type_name -> millstream.v1.OffsetCommit
+	44, // 28: millstream.v1.ResetOffsetsRequest.to:type_name -> millstream.v1.Position
+	16, // 29: millstream.v1.ResetOffsetsResponse.results:type_name -> millstream.v1.OffsetCommitResult
+	5,  // 30: millstream.v1.DeleteOffsetsRequest.partitions:type_name -> millstream.v1.TopicPartitions
+	1,  // 31: millstream.v1.ListGroupsRequest.states:type_name -> millstream.v1.GroupState
+	30, // 32: millstream.v1.ListGroupsResponse.groups:type_name -> millstream.v1.GroupSummary
+	1,  // 33: millstream.v1.GroupSummary.state:type_name -> millstream.v1.GroupState
+	1,  // 34: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
+	34, // 35: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
+	33, // 36: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
+	0,  // 37: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
+	5,  // 38: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
+	5,  // 39: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
+	37, // 40: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
+	1,  // 41: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
+	38, // 42: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 43: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
+	17, // 44: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
+	20, // 45: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
+	22, // 46: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
+	24, // 47: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
+	26, // 48: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
+	28, // 49: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
+	31, // 50: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
+	35, // 51: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
+	39, // 52: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
+	3,  // 53: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
+	18, // 54: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
+	21, // 55: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
+	23, // 56: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
+	25, // 57: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
+	27, // 58: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
+	29, // 59: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
+	32, // 60: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
+	36, // 61: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
+	40, // 62: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
+	53, // [53:63] is the sub-list for method output_type
+	43, // [43:53] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_group_coordinator_service_proto_init() }
@@ -3286,6 +3453,7 @@ func file_millstream_v1_group_coordinator_service_proto_init() {
 	}
 	file_millstream_v1_broker_service_proto_init()
 	file_millstream_v1_errors_proto_init()
+	file_millstream_v1_transaction_service_proto_init()
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[0].OneofWrappers = []any{
 		(*SessionRequest_Join)(nil),
 		(*SessionRequest_Heartbeat)(nil),
@@ -3303,15 +3471,15 @@ func file_millstream_v1_group_coordinator_service_proto_init() {
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[14].OneofWrappers = []any{}
 	file_millstream_v1_group_coordinator_service_proto_msgTypes[17].OneofWrappers = []any{}
-	file_millstream_v1_group_coordinator_service_proto_msgTypes[33].OneofWrappers = []any{}
-	file_millstream_v1_group_coordinator_service_proto_msgTypes[34].OneofWrappers = []any{}
+	file_millstream_v1_group_coordinator_service_proto_msgTypes[35].OneofWrappers = []any{}
+	file_millstream_v1_group_coordinator_service_proto_msgTypes[36].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_group_coordinator_service_proto_rawDesc), len(file_millstream_v1_group_coordinator_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

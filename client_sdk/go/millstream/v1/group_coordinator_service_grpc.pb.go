@@ -21,15 +21,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	GroupCoordinatorService_Session_FullMethodName       = "/millstream.v1.GroupCoordinatorService/Session"
-	GroupCoordinatorService_FetchOffsets_FullMethodName  = "/millstream.v1.GroupCoordinatorService/FetchOffsets"
-	GroupCoordinatorService_CommitOffsets_FullMethodName = "/millstream.v1.GroupCoordinatorService/CommitOffsets"
-	GroupCoordinatorService_ResetOffsets_FullMethodName  = "/millstream.v1.GroupCoordinatorService/ResetOffsets"
-	GroupCoordinatorService_DeleteOffsets_FullMethodName = "/millstream.v1.GroupCoordinatorService/DeleteOffsets"
-	GroupCoordinatorService_ListGroups_FullMethodName    = "/millstream.v1.GroupCoordinatorService/ListGroups"
-	GroupCoordinatorService_DescribeGroup_FullMethodName = "/millstream.v1.GroupCoordinatorService/DescribeGroup"
-	GroupCoordinatorService_DescribeLag_FullMethodName   = "/millstream.v1.GroupCoordinatorService/DescribeLag"
-	GroupCoordinatorService_DeleteGroup_FullMethodName   = "/millstream.v1.GroupCoordinatorService/DeleteGroup"
+	GroupCoordinatorService_Session_FullMethodName                  = "/millstream.v1.GroupCoordinatorService/Session"
+	GroupCoordinatorService_FetchOffsets_FullMethodName             = "/millstream.v1.GroupCoordinatorService/FetchOffsets"
+	GroupCoordinatorService_CommitOffsets_FullMethodName            = "/millstream.v1.GroupCoordinatorService/CommitOffsets"
+	GroupCoordinatorService_CommitTransactionOffsets_FullMethodName = "/millstream.v1.GroupCoordinatorService/CommitTransactionOffsets"
+	GroupCoordinatorService_ResetOffsets_FullMethodName             = "/millstream.v1.GroupCoordinatorService/ResetOffsets"
+	GroupCoordinatorService_DeleteOffsets_FullMethodName            = "/millstream.v1.GroupCoordinatorService/DeleteOffsets"
+	GroupCoordinatorService_ListGroups_FullMethodName               = "/millstream.v1.GroupCoordinatorService/ListGroups"
+	GroupCoordinatorService_DescribeGroup_FullMethodName            = "/millstream.v1.GroupCoordinatorService/DescribeGroup"
+	GroupCoordinatorService_DescribeLag_FullMethodName              = "/millstream.v1.GroupCoordinatorService/DescribeLag"
+	GroupCoordinatorService_DeleteGroup_FullMethodName              = "/millstream.v1.GroupCoordinatorService/DeleteGroup"
 )
 
 // GroupCoordinatorServiceClient is the client API for GroupCoordinatorService service.
@@ -60,6 +61,9 @@ type GroupCoordinatorServiceClient interface {
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
 	// Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
+	// Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+	// commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+	CommitTransactionOffsets(ctx context.Context, in *CommitTransactionOffsetsRequest, opts ...grpc.CallOption) (*CommitTransactionOffsetsResponse, error)
 	// Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
 	// generation. Fails with GROUP_NOT_EMPTY.
 	ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error)
@@ -111,6 +115,16 @@ func (c *groupCoordinatorServiceClient) CommitOffsets(ctx context.Context, in *C
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CommitOffsetsResponse)
 	err := c.cc.Invoke(ctx, GroupCoordinatorService_CommitOffsets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupCoordinatorServiceClient) CommitTransactionOffsets(ctx context.Context, in *CommitTransactionOffsetsRequest, opts ...grpc.CallOption) (*CommitTransactionOffsetsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CommitTransactionOffsetsResponse)
+	err := c.cc.Invoke(ctx, GroupCoordinatorService_CommitTransactionOffsets_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -205,6 +219,9 @@ type GroupCoordinatorServiceServer interface {
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
 	// Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)
+	// Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+	// commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+	CommitTransactionOffsets(context.Context, *CommitTransactionOffsetsRequest) (*CommitTransactionOffsetsResponse, error)
 	// Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
 	// generation. Fails with GROUP_NOT_EMPTY.
 	ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error)
@@ -237,6 +254,9 @@ func (UnimplementedGroupCoordinatorServiceServer) FetchOffsets(context.Context, 
 }
 func (UnimplementedGroupCoordinatorServiceServer) CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CommitOffsets not implemented")
+}
+func (UnimplementedGroupCoordinatorServiceServer) CommitTransactionOffsets(context.Context, *CommitTransactionOffsetsRequest) (*CommitTransactionOffsetsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CommitTransactionOffsets not implemented")
 }
 func (UnimplementedGroupCoordinatorServiceServer) ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResetOffsets not implemented")
@@ -317,6 +337,24 @@ func _GroupCoordinatorService_CommitOffsets_Handler(srv interface{}, ctx context
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(GroupCoordinatorServiceServer).CommitOffsets(ctx, req.(*CommitOffsetsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _GroupCoordinatorService_CommitTransactionOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CommitTransactionOffsetsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupCoordinatorServiceServer).CommitTransactionOffsets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupCoordinatorService_CommitTransactionOffsets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupCoordinatorServiceServer).CommitTransactionOffsets(ctx, req.(*CommitTransactionOffsetsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -443,6 +481,10 @@ var GroupCoordinatorService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CommitOffsets",
 			Handler:    _GroupCoordinatorService_CommitOffsets_Handler,
+		},
+		{
+			MethodName: "CommitTransactionOffsets",
+			Handler:    _GroupCoordinatorService_CommitTransactionOffsets_Handler,
 		},
 		{
 			MethodName: "ResetOffsets",

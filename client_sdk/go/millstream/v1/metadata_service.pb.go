@@ -2300,7 +2300,7 @@ func (x *AlterConfigsResponse) GetVersion() uint64 {
 // Requests a producer id.
 type AllocateProducerIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Must be empty. Transactions are not supported, so a request with a transactional id is rejected.
+	// Must be empty. A transactional producer gets its id from `TransactionService.InitTransactions`.
 	TransactionalId string `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -10,13 +10,15 @@ import type { Position } from "./broker_service_pb.js";
 import { file_millstream_v1_broker_service } from "./broker_service_pb.js";
 import type { ErrorReason, RetryAdvice } from "./errors_pb.js";
 import { file_millstream_v1_errors } from "./errors_pb.js";
+import type { ProducerEpoch } from "./transaction_service_pb.js";
+import { file_millstream_v1_transaction_service } from "./transaction_service_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file millstream/v1/group_coordinator_service.proto.
  */
 export const file_millstream_v1_group_coordinator_service: GenFile = /*@__PURE__*/
-  fileDesc("Ci1taWxsc3RyZWFtL3YxL2dyb3VwX2Nvb3JkaW5hdG9yX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEi2wEKDlNlc3Npb25SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEiMKBGpvaW4YAiABKAsyEy5taWxsc3RyZWFtLnYxLkpvaW5IABItCgloZWFydGJlYXQYAyABKAsyGC5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEgAEi4KBmNvbW1pdBgEIAEoCzIcLm1pbGxzdHJlYW0udjEuU2Vzc2lvbkNvbW1pdEgAEiUKBWxlYXZlGAUgASgLMhQubWlsbHN0cmVhbS52MS5MZWF2ZUgAQgYKBGtpbmQiowIKD1Nlc3Npb25SZXNwb25zZRIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBInCgZqb2luZWQYAiABKAsyFS5taWxsc3RyZWFtLnYxLkpvaW5lZEgAEjQKDWhlYXJ0YmVhdF9hY2sYAyABKAsyGy5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEFja0gAEi8KCmFzc2lnbm1lbnQYBCABKAsyGS5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRIABI7Cg1jb21taXRfcmVzdWx0GAUgASgLMiIubWlsbHN0cmVhbS52MS5TZXNzaW9uQ29tbWl0UmVzdWx0SAASIwoEbGVmdBgGIAEoCzITLm1pbGxzdHJlYW0udjEuTGVmdEgAQgYKBGtpbmQimQIKBEpvaW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoDRITCgtpbnN0YW5jZV9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDAoEcmFjaxgGIAEoCRIOCgZ0b3BpY3MYByADKAkSFQoNdG9waWNfcGF0dGVybhgIIAEoCRIQCghhc3NpZ25vchgJIAEoCRIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCiABKA0SHAoUcmViYWxhbmNlX3RpbWVvdXRfbXMYCyABKA0SLQoFb3duZWQYDCADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJGCg9Ub3BpY1BhcnRpdGlvbnMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDSJsCgZKb2luZWQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYAyABKA0SGgoSc2Vzc2lvbl90aW1lb3V0X21zGAQgASgNIqEBCglIZWFydGJlYXQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRItCgVvd25lZBgDIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgEIAMoCRIaCg10b3BpY19wYXR0ZXJuGAUgASgJSACIAQFCEAoOX3RvcGljX3BhdHRlcm4iJAoMSGVhcnRiZWF0QWNrEhQKDG1lbWJlcl9lcG9jaBgBIAEoDSLNAQoKQXNzaWdubWVudBIUCgxtZW1iZXJfZXBvY2gYASABKA0SMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi8KB3BlbmRpbmcYAyADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIvCgZyZWFzb24YBCABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYBSABKA0iZgoNU2Vzc2lvbkNvbW1pdBIRCgltZW1iZXJfaWQYASABKAkSFAoMbWVtYmVyX2Vwb2NoGAIgASgNEiwKB29mZnNldHMYAyADKAsyGy5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdCJJChNTZXNzaW9uQ29tbWl0UmVzdWx0EjIKB3Jlc3VsdHMYASADKAsyIS5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdFJlc3VsdCJOCgVMZWF2ZRIRCgltZW1iZXJfaWQYASABKAkSEQoJdGVtcG9yYXJ5GAIgASgIEh8KFnBvbGxfaW50ZXJ2YWxfZXhjZWVkZWQY6AcgASgIIgYKBExlZnQiKQoLT2Zmc2V0UmFuZ2USDQoFYmVnaW4YASABKAQSCwoDZW5kGAIgASgEIuUBCgxPZmZzZXRDb21taXQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEg4KBm9mZnNldBgEIAEoBBIZCgxsZWFkZXJfZXBvY2gYBSABKA1IAIgBARIQCghtZXRhZGF0YRgGIAEoCRIqCgZyYW5nZXMYByADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlEhgKCmdlbmVyYXRpb24Y6AcgASgNSAGIAQFCDwoNX2xlYWRlcl9lcG9jaEINCgtfZ2VuZXJhdGlvbiLPAQoST2Zmc2V0Q29tbWl0UmVzdWx0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIpCgVlcnJvchgEIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgFIAEoCRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2USEwoGb2Zmc2V0GAcgASgESACIAQFCCQoHX29mZnNldCJbChNGZXRjaE9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJHChRGZXRjaE9mZnNldHNSZXNwb25zZRIvCgdvZmZzZXRzGAEgAygLMh4ubWlsbHN0cmVhbS52MS5Db21taXR0ZWRPZmZzZXQi8AEKD0NvbW1pdHRlZE9mZnNldBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDgoGb2Zmc2V0GAQgASgEEhkKDGxlYWRlcl9lcG9jaBgFIAEoDUgAiAEBEhAKCG1ldGFkYXRhGAYgASgJEhsKE2NvbW1pdF90aW1lc3RhbXBfbXMYByABKAMSEgoKZ2VuZXJhdGlvbhgIIAEoDRIqCgZyYW5nZXMYCSADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlQg8KDV9sZWFkZXJfZXBvY2giVgoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0IksKFUNvbW1pdE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQioQEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EiMKAnRvGAMgASgLMhcubWlsbHN0cmVhbS52MS5Qb3NpdGlvbhIOCgZ0b3BpY3MYBCADKAkSFQoNdmFsaWRhdGVfb25seRgFIAEoCCJKChRSZXNldE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQiXAoURGVsZXRlT2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zIhcKFURlbGV0ZU9mZnNldHNSZXNwb25zZSJlChFMaXN0R3JvdXBzUmVxdWVzdBIpCgZzdGF0ZXMYASADKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiWgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEisKBmdyb3VwcxgBIAMoCzIbLm1pbGxzdHJlYW0udjEuR3JvdXBTdW1tYXJ5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJgCgxHcm91cFN1bW1hcnkSEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSFAoMbWVtYmVyX2NvdW50GAMgASgNIigKFERlc2NyaWJlR3JvdXBSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJIuMBChVEZXNjcmliZUdyb3VwUmVzcG9uc2USEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEwoLZ3JvdXBfZXBvY2gYAyABKA0SEAoIYXNzaWdub3IYBCABKAkSKwoHbWVtYmVycxgFIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBNZW1iZXISDQoFc2hhcmQYBiABKA0SKwoHaGlzdG9yeRgHIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBDaGFuZ2UinwEKC0dyb3VwQ2hhbmdlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxIvCgZyZWFzb24YAiABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYAyABKA0SEQoJbWVtYmVyX2lkGAQgASgJEhEKCWNsaWVudF9pZBgFIAEoCRIOCgZ0b3BpY3MYBiADKAki4gEKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRITCgtpbnN0YW5jZV9pZBgCIAEoCRIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAkSFAoMbWVtYmVyX2Vwb2NoGAUgASgNEi0KBW93bmVkGAYgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSLgoGdGFyZ2V0GAcgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSDgoGdG9waWNzGAggAygJIlIKEkRlc2NyaWJlTGFnUmVxdWVzdBIRCglncm91cF9pZHMYASADKAkSDQoFdG9waWMYAiABKAkSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIIm0KE0Rlc2NyaWJlTGFnUmVzcG9uc2USJwoGZ3JvdXBzGAEgAygLMhcubWlsbHN0cmVhbS52MS5Hcm91cExhZxIbChNoaXN0b3J5X2ludGVydmFsX21zGAIgASgNEhAKCGZhaWx1cmVzGAMgAygJIvgBCghHcm91cExhZxIQCghncm91cF9pZBgBIAEoCRIoCgVzdGF0ZRgCIAEoDjIZLm1pbGxzdHJlYW0udjEuR3JvdXBTdGF0ZRIUCgxtZW1iZXJfY291bnQYAyABKA0SDgoGdG9waWNzGAQgAygJEhgKC2xhZ19yZWNvcmRzGAUgASgESACIAQESEwoGbGFnX21zGAYgASgESAGIAQESDwoHaGlzdG9yeRgHIAMoBBIvCgpwYXJ0aXRpb25zGAggAygLMhsubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25MYWdCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXMi2QEKDFBhcnRpdGlvbkxhZxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SGAoQY29tbWl0dGVkX29mZnNldBgDIAEoBBIbChNjb21taXRfdGltZXN0YW1wX21zGAQgASgDEhcKCmVuZF9vZmZzZXQYBSABKARIAIgBARIYCgtsYWdfcmVjb3JkcxgGIAEoBEgBiAEBEhMKBmxhZ19tcxgHIAEoBEgCiAEBQg0KC19lbmRfb2Zmc2V0Qg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zIiYKEkRlbGV0ZUdyb3VwUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCSIVChNEZWxldGVHcm91cFJlc3BvbnNlKu8CChBBc3NpZ25tZW50UmVhc29uEiEKHUFTU0lHTk1FTlRfUkVBU09OX1VOU1BFQ0lGSUVEEAASIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0pPSU5FRBABEiEKHUFTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9MRUZUEAISIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0ZFTkNFRBADEioKJkFTU0lHTk1FTlRfUkVBU09OX1NVQlNDUklQVElPTl9DSEFOR0VEEAQSJAogQVNTSUdOTUVOVF9SRUFTT05fVE9QSUNTX0NIQU5HRUQQBRIoCiRBU1NJR05NRU5UX1JFQVNPTl9QQVJUSVRJT05fUkVMRUFTRUQQBhIhCh1BU1NJR05NRU5UX1JFQVNPTl9SRUNPTk5FQ1RFRBAHEiwKKEFTU0lHTk1FTlRfUkVBU09OX1BPTExfSU5URVJWQUxfRVhDRUVERUQQCCqQAQoKR3JvdXBTdGF0ZRIbChdHUk9VUF9TVEFURV9VTlNQRUNJRklFRBAAEhUKEUdST1VQX1NUQVRFX0VNUFRZEAESGQoVR1JPVVBfU1RBVEVfQVNTSUdOSU5HEAISGwoXR1JPVVBfU1RBVEVfUkVDT05DSUxJTkcQAxIWChJHUk9VUF9TVEFURV9TVEFCTEUQBDLABgoXR3JvdXBDb29yZGluYXRvclNlcnZpY2USTAoHU2Vzc2lvbhIdLm1pbGxzdHJlYW0udjEuU2Vzc2lvblJlcXVlc3QaHi5taWxsc3RyZWFtLnYxLlNlc3Npb25SZXNwb25zZSgBMAESXAoMRmV0Y2hPZmZzZXRzEiIubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXNwb25zZSIDkAIBEloKDUNvbW1pdE9mZnNldHMSIy5taWxsc3RyZWFtLnYxLkNvbW1pdE9mZnNldHNSZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USVwoMUmVzZXRPZmZzZXRzEiIubWlsbHN0cmVhbS52MS5SZXNldE9mZnNldHNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5SZXNldE9mZnNldHNSZXNwb25zZRJaCg1EZWxldGVPZmZzZXRzEiMubWlsbHN0cmVhbS52MS5EZWxldGVPZmZzZXRzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuRGVsZXRlT2Zmc2V0c1Jlc3BvbnNlElYKCkxpc3RHcm91cHMSIC5taWxsc3RyZWFtLnYxLkxpc3RHcm91cHNSZXF1ZXN0GiEubWlsbHN0cmVhbS52MS5MaXN0R3JvdXBzUmVzcG9uc2UiA5ACARJfCg1EZXNjcmliZUdyb3VwEiMubWlsbHN0cmVhbS52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlIgOQAgESWQoLRGVzY3JpYmVMYWcSIS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlTGFnUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVMYWdSZXNwb25zZSIDkAIBElQKC0RlbGV0ZUdyb3VwEiEubWlsbHN0cmVhbS52MS5EZWxldGVHcm91cFJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2VCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("Ci1taWxsc3RyZWFtL3YxL2dyb3VwX2Nvb3JkaW5hdG9yX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEi2wEKDlNlc3Npb25SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEiMKBGpvaW4YAiABKAsyEy5taWxsc3RyZWFtLnYxLkpvaW5IABItCgloZWFydGJlYXQYAyABKAsyGC5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEgAEi4KBmNvbW1pdBgEIAEoCzIcLm1pbGxzdHJlYW0udjEuU2Vzc2lvbkNvbW1pdEgAEiUKBWxlYXZlGAUgASgLMhQubWlsbHN0cmVhbS52MS5MZWF2ZUgAQgYKBGtpbmQiowIKD1Nlc3Npb25SZXNwb25zZRIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBInCgZqb2luZWQYAiABKAsyFS5taWxsc3RyZWFtLnYxLkpvaW5lZEgAEjQKDWhlYXJ0YmVhdF9hY2sYAyABKAsyGy5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEFja0gAEi8KCmFzc2lnbm1lbnQYBCABKAsyGS5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRIABI7Cg1jb21taXRfcmVzdWx0GAUgASgLMiIubWlsbHN0cmVhbS52MS5TZXNzaW9uQ29tbWl0UmVzdWx0SAASIwoEbGVmdBgGIAEoCzITLm1pbGxzdHJlYW0udjEuTGVmdEgAQgYKBGtpbmQimQIKBEpvaW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoDRITCgtpbnN0YW5jZV9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDAoEcmFjaxgGIAEoCRIOCgZ0b3BpY3MYByADKAkSFQoNdG9waWNfcGF0dGVybhgIIAEoCRIQCghhc3NpZ25vchgJIAEoCRIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCiABKA0SHAoUcmViYWxhbmNlX3RpbWVvdXRfbXMYCyABKA0SLQoFb3duZWQYDCADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJGCg9Ub3BpY1BhcnRpdGlvbnMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDSJsCgZKb2luZWQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYAyABKA0SGgoSc2Vzc2lvbl90aW1lb3V0X21zGAQgASgNIqEBCglIZWFydGJlYXQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRItCgVvd25lZBgDIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgEIAMoCRIaCg10b3BpY19wYXR0ZXJuGAUgASgJSACIAQFCEAoOX3RvcGljX3BhdHRlcm4iJAoMSGVhcnRiZWF0QWNrEhQKDG1lbWJlcl9lcG9jaBgBIAEoDSLNAQoKQXNzaWdubWVudBIUCgxtZW1iZXJfZXBvY2gYASABKA0SMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi8KB3BlbmRpbmcYAyADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIvCgZyZWFzb24YBCABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYBSABKA0iZgoNU2Vzc2lvbkNvbW1pdBIRCgltZW1iZXJfaWQYASABKAkSFAoMbWVtYmVyX2Vwb2NoGAIgASgNEiwKB29mZnNldHMYAyADKAsyGy5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdCJJChNTZXNzaW9uQ29tbWl0UmVzdWx0EjIKB3Jlc3VsdHMYASADKAsyIS5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdFJlc3VsdCJOCgVMZWF2ZRIRCgltZW1iZXJfaWQYASABKAkSEQoJdGVtcG9yYXJ5GAIgASgIEh8KFnBvbGxfaW50ZXJ2YWxfZXhjZWVkZWQY6AcgASgIIgYKBExlZnQiKQoLT2Zmc2V0UmFuZ2USDQoFYmVnaW4YASABKAQSCwoDZW5kGAIgASgEIuUBCgxPZmZzZXRDb21taXQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEg4KBm9mZnNldBgEIAEoBBIZCgxsZWFkZXJfZXBvY2gYBSABKA1IAIgBARIQCghtZXRhZGF0YRgGIAEoCRIqCgZyYW5nZXMYByADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlEhgKCmdlbmVyYXRpb24Y6AcgASgNSAGIAQFCDwoNX2xlYWRlcl9lcG9jaEINCgtfZ2VuZXJhdGlvbiLPAQoST2Zmc2V0Q29tbWl0UmVzdWx0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIpCgVlcnJvchgEIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgFIAEoCRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2USEwoGb2Zmc2V0GAcgASgESACIAQFCCQoHX29mZnNldCJzChNGZXRjaE9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIWCg5yZXF1aXJlX3N0YWJsZRgDIAEoCCJHChRGZXRjaE9mZnNldHNSZXNwb25zZRIvCgdvZmZzZXRzGAEgAygLMh4ubWlsbHN0cmVhbS52MS5Db21taXR0ZWRPZmZzZXQi8AEKD0NvbW1pdHRlZE9mZnNldBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDgoGb2Zmc2V0GAQgASgEEhkKDGxlYWRlcl9lcG9jaBgFIAEoDUgAiAEBEhAKCG1ldGFkYXRhGAYgASgJEhsKE2NvbW1pdF90aW1lc3RhbXBfbXMYByABKAMSEgoKZ2VuZXJhdGlvbhgIIAEoDRIqCgZyYW5nZXMYCSADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlQg8KDV9sZWFkZXJfZXBvY2giVgoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0IksKFUNvbW1pdE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQi1AEKH0NvbW1pdFRyYW5zYWN0aW9uT2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EhgKEHRyYW5zYWN0aW9uYWxfaWQYAyABKAkSLgoIcHJvZHVjZXIYBCABKAsyHC5taWxsc3RyZWFtLnYxLlByb2R1Y2VyRXBvY2gSEQoJbWVtYmVyX2lkGAUgASgJEhQKDG1lbWJlcl9lcG9jaBgGIAEoDSJWCiBDb21taXRUcmFuc2FjdGlvbk9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQioQEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EiMKAnRvGAMgASgLMhcubWlsbHN0cmVhbS52MS5Qb3NpdGlvbhIOCgZ0b3BpY3MYBCADKAkSFQoNdmFsaWRhdGVfb25seRgFIAEoCCJKChRSZXNldE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQiXAoURGVsZXRlT2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zIhcKFURlbGV0ZU9mZnNldHNSZXNwb25zZSJlChFMaXN0R3JvdXBzUmVxdWVzdBIpCgZzdGF0ZXMYASADKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiWgoSTGlzdEdyb3Vwc1Jlc3BvbnNlEisKBmdyb3VwcxgBIAMoCzIbLm1pbGxzdHJlYW0udjEuR3JvdXBTdW1tYXJ5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJgCgxHcm91cFN1bW1hcnkSEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSFAoMbWVtYmVyX2NvdW50GAMgASgNIigKFERlc2NyaWJlR3JvdXBSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJIuMBChVEZXNjcmliZUdyb3VwUmVzcG9uc2USEAoIZ3JvdXBfaWQYASABKAkSKAoFc3RhdGUYAiABKA4yGS5taWxsc3RyZWFtLnYxLkdyb3VwU3RhdGUSEwoLZ3JvdXBfZXBvY2gYAyABKA0SEAoIYXNzaWdub3IYBCABKAkSKwoHbWVtYmVycxgFIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBNZW1iZXISDQoFc2hhcmQYBiABKA0SKwoHaGlzdG9yeRgHIAMoCzIaLm1pbGxzdHJlYW0udjEuR3JvdXBDaGFuZ2UinwEKC0dyb3VwQ2hhbmdlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxIvCgZyZWFzb24YAiABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYAyABKA0SEQoJbWVtYmVyX2lkGAQgASgJEhEKCWNsaWVudF9pZBgFIAEoCRIOCgZ0b3BpY3MYBiADKAki4gEKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRITCgtpbnN0YW5jZV9pZBgCIAEoCRIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAkSFAoMbWVtYmVyX2Vwb2NoGAUgASgNEi0KBW93bmVkGAYgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSLgoGdGFyZ2V0GAcgAygLMh4ubWlsbHN0cmVhbS52MS5Ub3BpY1BhcnRpdGlvbnMSDgoGdG9waWNzGAggAygJIlIKEkRlc2NyaWJlTGFnUmVxdWVzdBIRCglncm91cF9pZHMYASADKAkSDQoFdG9waWMYAiABKAkSGgoSaW5jbHVkZV9wYXJ0aXRpb25zGAMgASgIIm0KE0Rlc2NyaWJlTGFnUmVzcG9uc2USJwoGZ3JvdXBzGAEgAygLMhcubWlsbHN0cmVhbS52MS5Hcm91cExhZxIbChNoaXN0b3J5X2ludGVydmFsX21zGAIgASgNEhAKCGZhaWx1cmVzGAMgAygJIvgBCghHcm91cExhZxIQCghncm91cF9pZBgBIAEoCRIoCgVzdGF0ZRgCIAEoDjIZLm1pbGxzdHJlYW0udjEuR3JvdXBTdGF0ZRIUCgxtZW1iZXJfY291bnQYAyABKA0SDgoGdG9waWNzGAQgAygJEhgKC2xhZ19yZWNvcmRzGAUgASgESACIAQESEwoGbGFnX21zGAYgASgESAGIAQESDwoHaGlzdG9yeRgHIAMoBBIvCgpwYXJ0aXRpb25zGAggAygLMhsubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25MYWdCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXMi2QEKDFBhcnRpdGlvbkxhZxINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SGAoQY29tbWl0dGVkX29mZnNldBgDIAEoBBIbChNjb21taXRfdGltZXN0YW1wX21zGAQgASgDEhcKCmVuZF9vZmZzZXQYBSABKARIAIgBARIYCgtsYWdfcmVjb3JkcxgGIAEoBEgBiAEBEhMKBmxhZ19tcxgHIAEoBEgCiAEBQg0KC19lbmRfb2Zmc2V0Qg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zIiYKEkRlbGV0ZUdyb3VwUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCSIVChNEZWxldGVHcm91cFJlc3BvbnNlKu8CChBBc3NpZ25tZW50UmVhc29uEiEKHUFTU0lHTk1FTlRfUkVBU09OX1VOU1BFQ0lGSUVEEAASIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0pPSU5FRBABEiEKHUFTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9MRUZUEAISIwofQVNTSUdOTUVOVF9SRUFTT05fTUVNQkVSX0ZFTkNFRBADEioKJkFTU0lHTk1FTlRfUkVBU09OX1NVQlNDUklQVElPTl9DSEFOR0VEEAQSJAogQVNTSUdOTUVOVF9SRUFTT05fVE9QSUNTX0NIQU5HRUQQBRIoCiRBU1NJR05NRU5UX1JFQVNPTl9QQVJUSVRJT05fUkVMRUFTRUQQBhIhCh1BU1NJR05NRU5UX1JFQVNPTl9SRUNPTk5FQ1RFRBAHEiwKKEFTU0lHTk1FTlRfUkVBU09OX1BPTExfSU5URVJWQUxfRVhDRUVERUQQCCqQAQoKR3JvdXBTdGF0ZRIbChdHUk9VUF9TVEFURV9VTlNQRUNJRklFRBAAEhUKEUdST1VQX1NUQVRFX0VNUFRZEAESGQoVR1JPVVBfU1RBVEVfQVNTSUdOSU5HEAISGwoXR1JPVVBfU1RBVEVfUkVDT05DSUxJTkcQAxIWChJHUk9VUF9TVEFURV9TVEFCTEUQBDK9BwoXR3JvdXBDb29yZGluYXRvclNlcnZpY2USTAoHU2Vzc2lvbhIdLm1pbGxzdHJlYW0udjEuU2Vzc2lvblJlcXVlc3QaHi5taWxsc3RyZWFtLnYxLlNlc3Npb25SZXNwb25zZSgBMAESXAoMRmV0Y2hPZmZzZXRzEiIubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5GZXRjaE9mZnNldHNSZXNwb25zZSIDkAIBEloKDUNvbW1pdE9mZnNldHMSIy5taWxsc3RyZWFtLnYxLkNvbW1pdE9mZnNldHNSZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USewoYQ29tbWl0VHJhbnNhY3Rpb25PZmZzZXRzEi4ubWlsbHN0cmVhbS52MS5Db21taXRUcmFuc2FjdGlvbk9mZnNldHNSZXF1ZXN0Gi8ubWlsbHN0cmVhbS52MS5Db21taXRUcmFuc2FjdGlvbk9mZnNldHNSZXNwb25zZRJXCgxSZXNldE9mZnNldHMSIi5taWxsc3RyZWFtLnYxLlJlc2V0T2Zmc2V0c1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLlJlc2V0T2Zmc2V0c1Jlc3BvbnNlEloKDURlbGV0ZU9mZnNldHMSIy5taWxsc3RyZWFtLnYxLkRlbGV0ZU9mZnNldHNSZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5EZWxldGVPZmZzZXRzUmVzcG9uc2USVgoKTGlzdEdyb3VwcxIgLm1pbGxzdHJlYW0udjEuTGlzdEdyb3Vwc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkxpc3RHcm91cHNSZXNwb25zZSIDkAIBEl8KDURlc2NyaWJlR3JvdXASIy5taWxsc3RyZWFtLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0GiQubWlsbHN0cmVhbS52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2UiA5ACARJZCgtEZXNjcmliZUxhZxIhLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVMYWdSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5EZXNjcmliZUxhZ1Jlc3BvbnNlIgOQAgESVAoLRGVsZXRlR3JvdXASIS5taWxsc3RyZWFtLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRGVsZXRlR3JvdXBSZXNwb25zZUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_broker_service, file_millstream_v1_errors, file_millstream_v1_transaction_service]);
 
 /**
  * A message from a member.
@@ -732,6 +734,14 @@ export type FetchOffsetsRequest = Message<"millstream.v1.FetchOffsetsRequest"> &
    * @generated from field: repeated millstream.v1.TopicPartitions partitions = 2;
    */
   partitions: TopicPartitions[];
+
+  /**
+   * Fail with UNSTABLE_OFFSET_COMMIT while a transaction has a pending offset for one of the partitions. A consumer that is about
+   * to read from these offsets should set it.
+   *
+   * @generated from field: bool require_stable = 3;
+   */
+  requireStable: boolean;
 };
 
 /**
@@ -889,6 +899,84 @@ export const CommitOffsetsResponseSchema: GenMessage<CommitOffsetsResponse> = /*
   messageDesc(file_millstream_v1_group_coordinator_service, 19);
 
 /**
+ * Offsets to commit together with a transaction.
+ *
+ * @generated from message millstream.v1.CommitTransactionOffsetsRequest
+ */
+export type CommitTransactionOffsetsRequest = Message<"millstream.v1.CommitTransactionOffsetsRequest"> & {
+  /**
+   * Id of the group.
+   *
+   * @generated from field: string group_id = 1;
+   */
+  groupId: string;
+
+  /**
+   * The offsets.
+   *
+   * @generated from field: repeated millstream.v1.OffsetCommit offsets = 2;
+   */
+  offsets: OffsetCommit[];
+
+  /**
+   * The producer's transactional id.
+   *
+   * @generated from field: string transactional_id = 3;
+   */
+  transactionalId: string;
+
+  /**
+   * The producer id and the epoch of the transaction.
+   *
+   * @generated from field: millstream.v1.ProducerEpoch producer = 4;
+   */
+  producer?: ProducerEpoch;
+
+  /**
+   * Id of the member that has read the records. Empty for a consumer with manually assigned partitions.
+   *
+   * @generated from field: string member_id = 5;
+   */
+  memberId: string;
+
+  /**
+   * Epoch of that member. The call fails with FENCED_MEMBER_EPOCH unless the member has owned all of the partitions since this
+   * epoch.
+   *
+   * @generated from field: uint32 member_epoch = 6;
+   */
+  memberEpoch: number;
+};
+
+/**
+ * Describes the message millstream.v1.CommitTransactionOffsetsRequest.
+ * Use `create(CommitTransactionOffsetsRequestSchema)` to create a new message.
+ */
+export const CommitTransactionOffsetsRequestSchema: GenMessage<CommitTransactionOffsetsRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 20);
+
+/**
+ * The results of adding offsets to a transaction.
+ *
+ * @generated from message millstream.v1.CommitTransactionOffsetsResponse
+ */
+export type CommitTransactionOffsetsResponse = Message<"millstream.v1.CommitTransactionOffsetsResponse"> & {
+  /**
+   * One result per offset, in order.
+   *
+   * @generated from field: repeated millstream.v1.OffsetCommitResult results = 1;
+   */
+  results: OffsetCommitResult[];
+};
+
+/**
+ * Describes the message millstream.v1.CommitTransactionOffsetsResponse.
+ * Use `create(CommitTransactionOffsetsResponseSchema)` to create a new message.
+ */
+export const CommitTransactionOffsetsResponseSchema: GenMessage<CommitTransactionOffsetsResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_group_coordinator_service, 21);
+
+/**
  * Offsets to reset.
  *
  * @generated from message millstream.v1.ResetOffsetsRequest
@@ -936,7 +1024,7 @@ export type ResetOffsetsRequest = Message<"millstream.v1.ResetOffsetsRequest"> &
  * Use `create(ResetOffsetsRequestSchema)` to create a new message.
  */
 export const ResetOffsetsRequestSchema: GenMessage<ResetOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 20);
+  messageDesc(file_millstream_v1_group_coordinator_service, 22);
 
 /**
  * The results of the reset.
@@ -957,7 +1045,7 @@ export type ResetOffsetsResponse = Message<"millstream.v1.ResetOffsetsResponse">
  * Use `create(ResetOffsetsResponseSchema)` to create a new message.
  */
 export const ResetOffsetsResponseSchema: GenMessage<ResetOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 21);
+  messageDesc(file_millstream_v1_group_coordinator_service, 23);
 
 /**
  * Offsets to delete.
@@ -985,7 +1073,7 @@ export type DeleteOffsetsRequest = Message<"millstream.v1.DeleteOffsetsRequest">
  * Use `create(DeleteOffsetsRequestSchema)` to create a new message.
  */
 export const DeleteOffsetsRequestSchema: GenMessage<DeleteOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 22);
+  messageDesc(file_millstream_v1_group_coordinator_service, 24);
 
 /**
  * The offsets are deleted.
@@ -1000,7 +1088,7 @@ export type DeleteOffsetsResponse = Message<"millstream.v1.DeleteOffsetsResponse
  * Use `create(DeleteOffsetsResponseSchema)` to create a new message.
  */
 export const DeleteOffsetsResponseSchema: GenMessage<DeleteOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 23);
+  messageDesc(file_millstream_v1_group_coordinator_service, 25);
 
 /**
  * Requests a page of groups.
@@ -1035,7 +1123,7 @@ export type ListGroupsRequest = Message<"millstream.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 24);
+  messageDesc(file_millstream_v1_group_coordinator_service, 26);
 
 /**
  * Groups.
@@ -1063,7 +1151,7 @@ export type ListGroupsResponse = Message<"millstream.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 25);
+  messageDesc(file_millstream_v1_group_coordinator_service, 27);
 
 /**
  * A group in a list.
@@ -1098,7 +1186,7 @@ export type GroupSummary = Message<"millstream.v1.GroupSummary"> & {
  * Use `create(GroupSummarySchema)` to create a new message.
  */
 export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 26);
+  messageDesc(file_millstream_v1_group_coordinator_service, 28);
 
 /**
  * Requests a description of a group.
@@ -1119,7 +1207,7 @@ export type DescribeGroupRequest = Message<"millstream.v1.DescribeGroupRequest">
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 27);
+  messageDesc(file_millstream_v1_group_coordinator_service, 29);
 
 /**
  * A group.
@@ -1182,7 +1270,7 @@ export type DescribeGroupResponse = Message<"millstream.v1.DescribeGroupResponse
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 28);
+  messageDesc(file_millstream_v1_group_coordinator_service, 30);
 
 /**
  * The cause of one rebalance.
@@ -1238,7 +1326,7 @@ export type GroupChange = Message<"millstream.v1.GroupChange"> & {
  * Use `create(GroupChangeSchema)` to create a new message.
  */
 export const GroupChangeSchema: GenMessage<GroupChange> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 29);
+  messageDesc(file_millstream_v1_group_coordinator_service, 31);
 
 /**
  * A member of a group.
@@ -1308,7 +1396,7 @@ export type GroupMember = Message<"millstream.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 30);
+  messageDesc(file_millstream_v1_group_coordinator_service, 32);
 
 /**
  * The groups whose lag to describe.
@@ -1344,7 +1432,7 @@ export type DescribeLagRequest = Message<"millstream.v1.DescribeLagRequest"> & {
  * Use `create(DescribeLagRequestSchema)` to create a new message.
  */
 export const DescribeLagRequestSchema: GenMessage<DescribeLagRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 31);
+  messageDesc(file_millstream_v1_group_coordinator_service, 33);
 
 /**
  * The lag of groups.
@@ -1379,7 +1467,7 @@ export type DescribeLagResponse = Message<"millstream.v1.DescribeLagResponse"> &
  * Use `create(DescribeLagResponseSchema)` to create a new message.
  */
 export const DescribeLagResponseSchema: GenMessage<DescribeLagResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 32);
+  messageDesc(file_millstream_v1_group_coordinator_service, 34);
 
 /**
  * The lag of one group, in the topics that the caller may describe.
@@ -1449,7 +1537,7 @@ export type GroupLag = Message<"millstream.v1.GroupLag"> & {
  * Use `create(GroupLagSchema)` to create a new message.
  */
 export const GroupLagSchema: GenMessage<GroupLag> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 33);
+  messageDesc(file_millstream_v1_group_coordinator_service, 35);
 
 /**
  * The lag of a group in one partition.
@@ -1513,7 +1601,7 @@ export type PartitionLag = Message<"millstream.v1.PartitionLag"> & {
  * Use `create(PartitionLagSchema)` to create a new message.
  */
 export const PartitionLagSchema: GenMessage<PartitionLag> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 34);
+  messageDesc(file_millstream_v1_group_coordinator_service, 36);
 
 /**
  * The group to delete.
@@ -1534,7 +1622,7 @@ export type DeleteGroupRequest = Message<"millstream.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 35);
+  messageDesc(file_millstream_v1_group_coordinator_service, 37);
 
 /**
  * The group is deleted.
@@ -1549,7 +1637,7 @@ export type DeleteGroupResponse = Message<"millstream.v1.DeleteGroupResponse"> &
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_group_coordinator_service, 36);
+  messageDesc(file_millstream_v1_group_coordinator_service, 38);
 
 /**
  * Why an assignment changed.
@@ -1726,6 +1814,17 @@ export const GroupCoordinatorService: GenService<{
     methodKind: "unary";
     input: typeof CommitOffsetsRequestSchema;
     output: typeof CommitOffsetsResponseSchema;
+  },
+  /**
+   * Adds offsets to a producer's transaction, and opens the transaction if necessary. The offsets are pending until the transaction
+   * commits. If the call or one of its offsets fails, the producer must abort. Safe to retry.
+   *
+   * @generated from rpc millstream.v1.GroupCoordinatorService.CommitTransactionOffsets
+   */
+  commitTransactionOffsets: {
+    methodKind: "unary";
+    input: typeof CommitTransactionOffsetsRequestSchema;
+    output: typeof CommitTransactionOffsetsResponseSchema;
   },
   /**
    * Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their

@@ -1165,7 +1165,7 @@ export const AlterConfigsResponseSchema: GenMessage<AlterConfigsResponse> = /*@_
  */
 export type AllocateProducerIdRequest = Message<"millstream.v1.AllocateProducerIdRequest"> & {
   /**
-   * Must be empty. Transactions are not supported, so a request with a transactional id is rejected.
+   * Must be empty. A transactional producer gets its id from `TransactionService.InitTransactions`.
    *
    * @generated from field: string transactional_id = 1;
    */
