@@ -88,7 +88,7 @@ def _allocate_producer_id(
     if body.transactional_id:
         raise ServiceError(
             Reason.UNSUPPORTED,
-            "transactional_id: must be empty; use TransactionService.InitTransactions for transactions",
+            "transactional_id: must be empty; for transactions, call InitTransactions",
         )
     reply = pb.ExecuteResponse()
     reply.allocate_producer_id.producer_epoch = 0

@@ -10,7 +10,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
 
 # The longest string of Kafka's protocol.
-ID_BYTES_MAX = 32_767
+_GROUP_ID_BYTES_MAX = 32_767
 
 T = TypeVar("T")
 _POLL_S = 0.02
@@ -19,10 +19,10 @@ _POLL_S = 0.02
 def check_group_id(group_id: str) -> None:
     """Raises ServiceError INVALID_GROUP_ID."""
     size = len(group_id.encode())
-    if not 0 < size <= ID_BYTES_MAX:
+    if not 0 < size <= _GROUP_ID_BYTES_MAX:
         raise ServiceError(
             Reason.INVALID_GROUP_ID,
-            f"group_id is {size} bytes long, but must be 1 to {ID_BYTES_MAX}",
+            f"group_id is {size} bytes long, but must be 1 to {_GROUP_ID_BYTES_MAX}",
         )
 
 

@@ -1,4 +1,4 @@
-"""Builds, starts and stops the group coordinator of a node."""
+"""Builds, starts and stops the coordinator of a node, for groups and for transactions."""
 
 import asyncio
 from random import Random
@@ -18,8 +18,11 @@ from millstream_server.coordinator.serving.group_shards import GROUPS, GroupShar
 from millstream_server.coordinator.serving.truncated_logs import TruncatedLogs
 from millstream_server.coordinator.shards.log_client import BrokerChannels, BrokerShardLogs
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
+from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
+from millstream_server.coordinator.transactions.coordinator import TransactionCoordinator
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -28,7 +31,7 @@ _POLL_S = 0.1
 
 
 class CoordinatorApp:
-    """The group coordinator of one node. It has no files to open: all its state is in the logs of
+    """The coordinator of one node. It has no files to open: all its state is in the logs of
     the shards."""
 
     def __init__(
@@ -68,12 +71,30 @@ class CoordinatorApp:
         self.calls = CoordinatorCalls(
             self.shards, self.admission, self._end_offsets, self._lags, config
         )
+        self.transactions = TransactionCoordinator(
+            config.transactions,
+            config.shards,
+            identity,
+            cluster=cluster,
+            clock=clock,
+            random=random,
+            metrics=metrics,
+            dial=dial,
+        )
         self._unsubscribe: list[Unsubscribe] = []
         self._tasks: list[asyncio.Task[None]] = []
 
+    def register(self, table: CallTable) -> None:
+        """Add the services that other nodes call to a table of calls."""
+        table.add(TRANSACTION_COORDINATOR_SERVICE, self.transactions.calls)
+
     async def start(self) -> None:
         """Follow the image and take over the shards that are leased to this node."""
-        followers = (self.shards.follow, self._truncated_logs.follow)
+        followers = (
+            self.shards.follow,
+            self._truncated_logs.follow,
+            self.transactions.shards.follow,
+        )
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
         self._metrics.attach(self.shards, self._end_offsets)
         loop = asyncio.get_running_loop()
@@ -84,7 +105,7 @@ class CoordinatorApp:
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""
         deadline_ms = self._clock.monotonic_ms() + timeout_ms
-        while loading := self.shards.count()[1]:
+        while loading := self.shards.count()[1] + self.transactions.shards.count()[1]:
             if self._clock.monotonic_ms() >= deadline_ms:
                 _log.warning("ready before all shards are loaded", shard_count=loading)
                 return
@@ -95,7 +116,7 @@ class CoordinatorApp:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self.shards.drain()
+        await asyncio.gather(self.shards.drain(), self.transactions.shards.drain())
         if self._unsubscribe:
             if not await self._cluster.drain(timeout_ms=self._config.shards.stop_timeout_ms):
                 _log.warning("stopping before all groups were handed over")
@@ -103,6 +124,7 @@ class CoordinatorApp:
                 unsubscribe()
             self._unsubscribe = []
         await self.shards.close()
+        await self.transactions.close()
         self._metrics.detach()
         await self._end_offsets.close()
         await self._logs.close()

@@ -279,8 +279,8 @@ class NodeConfig(BaseModel):
     offsets_topic_replication_factor: int = _key(
         "offsets.topic.replication.factor",
         0,
-        "Replication factor of __consumer_offsets. 0: three, or the number of brokers if there "
-        "are fewer.",
+        "Replication factor of __consumer_offsets and __transaction_state. 0: three, or the number "
+        "of brokers if there are fewer.",
         ge=0,
         le=1000,
     )
@@ -299,8 +299,8 @@ class NodeConfig(BaseModel):
     offsets_topic_num_partitions: int = _key(
         "offsets.topic.num.partitions",
         16,
-        "Number of partitions of __consumer_offsets, which are divided among the coordinators. It "
-        "cannot be changed once the topic exists.",
+        "Number of partitions of __consumer_offsets and of __transaction_state, which are divided "
+        "among the coordinators. It cannot be changed once __consumer_offsets exists.",
         ge=1,
         le=1000,
     )
@@ -308,6 +308,19 @@ class NodeConfig(BaseModel):
         "offsets.retention.minutes",
         10_080,
         "How long the committed offsets of a group without members are kept.",
+        ge=1,
+    )
+    transaction_max_timeout_ms: int = _key(
+        "transaction.max.timeout.ms",
+        3_600_000,
+        "The longest transaction timeout that a producer may ask for. An open transaction holds "
+        "back read_committed consumers for up to this long.",
+        ge=1,
+    )
+    transactional_id_expiration_ms: int = _key(
+        "transactional.id.expiration.ms",
+        604_800_000,
+        "How long a transactional id is kept after its last transaction.",
         ge=1,
     )
     offsets_retention_check_interval_ms: int = _key(

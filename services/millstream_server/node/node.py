@@ -55,6 +55,8 @@ from millstream_server.storage.model.errors import StorageError
 if TYPE_CHECKING:
     from millstream_server.broker.app import BrokerApp
     from millstream_server.cluster.group_front import GroupFront
+    from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+    from millstream_server.cluster.transactions.servicer import TransactionServicer
     from millstream_server.coordinator.app import CoordinatorApp
     from millstream_server.kafka.port.exchange import DirectRoute
     from millstream_server.metadata.app import MetadataApp
@@ -115,6 +117,8 @@ class Node:
         self._view: ClusterView | None = None
         self._public_metadata: MetadataServicer | None = None
         self._groups: GroupFront | None = None
+        self._transactions: TransactionCoordinators | None = None
+        self._public_transactions: TransactionServicer | None = None
         self._services: list[str] = []
 
     @property
@@ -402,7 +406,12 @@ class Node:
 
         if self._broker is not None or self._coordinator is not None:
             from millstream_server.cluster.group_front import GroupFront
+            from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+            from millstream_server.cluster.transactions.servicer import TransactionServicer
 
+            local = self._coordinator.transactions.calls if self._coordinator is not None else None
+            self._transactions = TransactionCoordinators(self._view, dial, local)
+            self._public_transactions = TransactionServicer(self._transactions)
             self._groups = GroupFront(
                 self._view,
                 identity.node_id,
@@ -432,7 +441,15 @@ class Node:
         # Load the Kafka routes first, because the import would stall roles that are already
         # running.
         kafka_routes = self._kafka_routes(self._view) if ports.kafka else []
-        roles = (self._public_metadata, self._security, self._metadata, self._broker, self._groups)
+        roles = (
+            self._public_metadata,
+            self._security,
+            self._metadata,
+            self._broker,
+            self._coordinator,
+            self._groups,
+            self._public_transactions,
+        )
         for role in roles:
             if role is not None:
                 role.register(server.table)
@@ -494,6 +511,8 @@ class Node:
             await self._broker.stop()
         if self._ports is not None:
             await asyncio.gather(*(kafka.stop(_GRACE_S) for kafka in self._ports.kafka))
+        if self._transactions is not None:
+            await self._transactions.close()
         if self._public_metadata is not None:
             self._public_metadata.stop()
         if self._view is not None:

@@ -5,6 +5,7 @@ from millstream_raft.raft_config import RaftConfig
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener
@@ -184,6 +185,11 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
         empty_group_retention_ms=config.group_empty_retention_ms,
         expiry_interval_ms=config.offsets_retention_check_interval_ms,
         record_bytes_max=config.message_max_bytes,
+        transactions=TransactionConfig(
+            timeout_ms_max=config.transaction_max_timeout_ms,
+            id_expiration_ms=config.transactional_id_expiration_ms,
+            record_bytes_max=config.message_max_bytes,
+        ),
     )
 
 

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from millstream_metadata.image import FLUSH_FSYNC, OFFSETS_TOPIC, PartitionState, TopicState
+from millstream_metadata.image import FLUSH_FSYNC, PartitionState, TopicState
 from millstream_metadata.topic_config import TopicSettings
 from millstream_server.storage.model.config import BATCH_BYTES_MAX, FlushMode, LogConfig
 from millstream_server.storage.model.retention import excess_bytes_max
@@ -16,7 +16,7 @@ _FLUSH_LEAD_MS = 2000
 _SEGMENT_MS_MIN = 1000
 # A coordinator that takes over a shard reads its whole log, and the active segment is never
 # compacted.
-_OFFSETS_SEGMENT_BYTES = 512 * 1024
+_SHARD_SEGMENT_BYTES = 512 * 1024
 
 
 def log_config(
@@ -25,17 +25,16 @@ def log_config(
     """Return the settings of one log.
 
     The flush mode comes from the partition's state (invariant 1, partition changes). Producer ids
-    in ``__consumer_offsets`` never expire, because they fence former coordinators (invariant 28,
+    in the internal topics never expire, because they fence former coordinators (invariant 28,
     shard ownership).
     """
-    is_offsets_topic = topic.name == OFFSETS_TOPIC
     retention_ms = _limit(settings, settings.retention_ms)
     retention_bytes = _limit(settings, settings.retention_bytes)
     segment_bytes, segment_ms = max(settings.segment_bytes, _SEGMENT_BYTES_MIN), settings.segment_ms
     if retention_bytes is not None:
         segment_bytes = min(segment_bytes, excess_bytes_max(retention_bytes))
-    if is_offsets_topic:
-        segment_bytes = min(segment_bytes, _OFFSETS_SEGMENT_BYTES)
+    if topic.internal:
+        segment_bytes = min(segment_bytes, _SHARD_SEGMENT_BYTES)
     if retention_ms is not None:
         segment_ms = min(segment_ms, max(retention_ms, _SEGMENT_MS_MIN))
     if settings.cleanup_compact and settings.compaction_lag_ms_max is not None:
@@ -61,7 +60,7 @@ def log_config(
         compaction_lag_ms=settings.compaction_lag_ms,
         compaction_lag_ms_max=settings.compaction_lag_ms_max,
         tombstone_retention_ms=settings.delete_retention_ms,
-        producer_expiry_ms=_NEVER_MS if is_offsets_topic else defaults.producer_expiry_ms,
+        producer_expiry_ms=_NEVER_MS if topic.internal else defaults.producer_expiry_ms,
     )
 
 

@@ -11,7 +11,6 @@ from functools import partial
 from millstream.record import CODEC_NUMBERS
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.record.compression import NONE
-from millstream_metadata.image import OFFSETS_TOPIC
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
@@ -124,9 +123,7 @@ class Appender:
             )
         shards = self._context.cluster.image.shards
         number = replica.state.number
-        permanent = None
-        if replica.state.topic == OFFSETS_TOPIC and number < len(shards):
-            permanent = shards[number].producer_id
+        permanent = shards[number].producer_id if number < len(shards) else None
         known = replica.log.producers.get(permanent) if permanent is not None else None
         newest = known.epoch if known is not None else -1
         for batch in append.batches:

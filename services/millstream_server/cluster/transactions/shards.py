@@ -6,30 +6,11 @@ covers both kinds of shard. ``coordinator_of`` therefore finds the coordinator o
 
 from millstream_metadata.image import TRANSACTIONS_TOPIC, Image
 from millstream_metadata.metadata_version import check_transactions_allowed
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.cluster.coordinators import ID_BYTES_MAX, ensure_shards, ensure_topic
+from millstream_server.cluster.coordinators import ensure_shards, ensure_topic
 from millstream_server.cluster.metadata_plane import MetadataPlane
 
 _BARRIER_TIMEOUT_MS = 5_000
-
-
-def check_transactional_id(transactional_id: str) -> None:
-    """Raises ServiceError INVALID_REQUEST."""
-    size = len(transactional_id.encode())
-    if not 0 < size <= ID_BYTES_MAX:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"transactional_id is {size} bytes long, but must be 1 to {ID_BYTES_MAX}",
-        )
-
-
-def unknown_id(transactional_id: str, *, from_producer: bool) -> ServiceError:
-    """The error for a transactional id that no coordinator knows."""
-    return ServiceError(
-        Reason.INVALID_PRODUCER_ID_MAPPING if from_producer else Reason.UNKNOWN_TRANSACTIONAL_ID,
-        f"the transactional id {transactional_id!r} has never been used, or has expired",
-    )
 
 
 async def image_with_shards(plane: MetadataPlane) -> Image | None:

@@ -3,6 +3,7 @@
 from msgspec import Struct, field
 
 from millstream_server.coordinator.shards.config import ShardConfig
+from millstream_server.coordinator.transactions.config import TransactionConfig
 
 
 class CoordinatorConfig(Struct, frozen=True):
@@ -79,6 +80,7 @@ class CoordinatorConfig(Struct, frozen=True):
     end_offset_timeout_ms: int = 1_000
 
     shards: ShardConfig = field(default_factory=ShardConfig)
+    transactions: TransactionConfig = field(default_factory=TransactionConfig)
 
     def entries_max(self, usual: int, group_id: str) -> int:
         """Return this group's limit on members or offsets, which is below ``usual`` only if the
@@ -90,7 +92,7 @@ class CoordinatorConfig(Struct, frozen=True):
         may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
         for name in self.__struct_fields__:
             lowest = 0 if name in may_be_zero else 1
-            if name != "shards" and getattr(self, name) < lowest:
+            if name not in ("shards", "transactions") and getattr(self, name) < lowest:
                 raise ValueError(f"{name} is {getattr(self, name)}, but must be at least {lowest}")
         if not (
             self.session_timeout_ms_min <= self.session_timeout_ms <= self.session_timeout_ms_max
@@ -100,3 +102,4 @@ class CoordinatorConfig(Struct, frozen=True):
                 f"{self.session_timeout_ms_min} and {self.session_timeout_ms_max}"
             )
         self.shards.validate()
+        self.transactions.validate()

@@ -1,0 +1,113 @@
+"""Serves `TransactionService` on every broker and coordinator."""
+
+from millstream.v1 import transaction_service_pb2 as pb
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.runtime.rpc.access import (
+    ANY_TRANSACTIONAL_ID,
+    GROUP,
+    TOPIC,
+    TRANSACTIONAL_ID,
+    Access,
+    Operation,
+    always,
+    one_transactional_id,
+)
+from millstream_server.runtime.rpc.audit import Audit
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.table import CallTable
+
+
+class TransactionServicer:
+    """Passes the calls of clients on to the coordinators."""
+
+    def __init__(self, coordinators: TransactionCoordinators) -> None:
+        self._coordinators = coordinators
+
+    def register(self, table: CallTable) -> None:
+        """Add the service to a table of calls."""
+        table.add(TRANSACTION_SERVICE, self)
+
+    async def init_transactions(
+        self, request: pb.InitTransactionsRequest, caller: Caller
+    ) -> pb.InitTransactionsResponse:
+        """Give a producer its first epoch."""
+        return await self._coordinators.init_producer(request)
+
+    async def end_transaction(
+        self, request: pb.EndTransactionRequest, caller: Caller
+    ) -> pb.EndTransactionResponse:
+        """Commit or abort a producer's transaction."""
+        return await self._coordinators.end(request, keep_epoch=False)
+
+    async def list_transactions(
+        self, request: pb.ListTransactionsRequest, caller: Caller
+    ) -> pb.ListTransactionsResponse:
+        """List the transactional ids that the caller may describe."""
+        return pb.ListTransactionsResponse(
+            transactions=[
+                visible_part(one, caller.access)
+                for one in await self._coordinators.list(request)
+                if caller.access.permits(TRANSACTIONAL_ID, one.transactional_id)
+            ]
+        )
+
+    async def describe_transaction(
+        self, request: pb.DescribeTransactionRequest, caller: Caller
+    ) -> pb.DescribeTransactionResponse:
+        """Describe a transactional id."""
+        found = await self._coordinators.describe(request.transactional_id)
+        return pb.DescribeTransactionResponse(transaction=visible_part(found, caller.access))
+
+    async def abort_transaction(
+        self, request: pb.AbortTransactionRequest, caller: Caller
+    ) -> pb.AbortTransactionResponse:
+        """Abort a transaction for an operator."""
+        aborted = await self._coordinators.abort(request.transactional_id)
+        return pb.AbortTransactionResponse(transaction=visible_part(aborted, caller.access))
+
+
+def visible_part(transaction: pb.Transaction, access: Access) -> pb.Transaction:
+    """Remove the topics and groups that the caller may not describe, and return the description."""
+    if access.restricted:
+        for index, one in reversed(list(enumerate(transaction.partitions))):
+            if not (one.topic and access.permits(TOPIC, one.topic, Operation.DESCRIBE)):
+                del transaction.partitions[index]
+        transaction.group_ids[:] = [
+            one for one in transaction.group_ids if access.permits(GROUP, one, Operation.DESCRIBE)
+        ]
+    return transaction
+
+
+TRANSACTION_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["TransactionService"],
+    Row(
+        "InitTransactions",
+        TransactionServicer.init_transactions,
+        Operation.WRITE,
+        one_transactional_id,
+    ),
+    Row(
+        "EndTransaction", TransactionServicer.end_transaction, Operation.WRITE, one_transactional_id
+    ),
+    Row(
+        "ListTransactions",
+        TransactionServicer.list_transactions,
+        Operation.DESCRIBE,
+        always(ANY_TRANSACTIONAL_ID),
+    ),
+    Row(
+        "DescribeTransaction",
+        TransactionServicer.describe_transaction,
+        Operation.DESCRIBE,
+        one_transactional_id,
+    ),
+    # WRITE, as in Kafka: a client with that permission can also abort by taking over the id.
+    Row(
+        "AbortTransaction",
+        TransactionServicer.abort_transaction,
+        Operation.WRITE,
+        one_transactional_id,
+        audit=Audit(TRANSACTIONAL_ID),
+    ),
+)

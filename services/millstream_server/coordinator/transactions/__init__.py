@@ -1,0 +1,1 @@
+"""The transaction coordinator: a pure state machine, and the code that serves it."""

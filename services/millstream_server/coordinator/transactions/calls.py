@@ -1,0 +1,206 @@
+"""Serves `TransactionCoordinatorService`: converts messages, and runs the shards' handlers."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+from millstream.v1 import metadata_service_pb2 as metadata_pb
+from millstream.v1 import transaction_service_pb2 as public_pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import controller_service_pb2 as controller_pb
+from millstream_protocol.v1 import transaction_services_pb2 as pb
+from millstream_server.cluster.coordinators import check_group_id
+from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.coordinator.shards.owned_shards import Shards
+from millstream_server.coordinator.shards.state_machine import Moment
+from millstream_server.coordinator.transactions.config import TransactionConfig
+from millstream_server.coordinator.transactions.descriptions import describe, select
+from millstream_server.coordinator.transactions.records import Partition, Producer
+from millstream_server.coordinator.transactions.runtime import TransactionRuntime
+from millstream_server.coordinator.transactions.shard import (
+    ProducerIdNeededError,
+    Result,
+    TransactionShard,
+)
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+
+T = TypeVar("T")
+# A handler whose first argument is an unused producer id, or 0. It replies None to wait.
+_Request = Callable[[int, TransactionShard, Moment], Result[T | None]]
+_ALLOCATION_TIMEOUT_MS = 5_000
+
+
+class TransactionCalls:
+    """The calls for the transactional ids of this node. Implements ``LocalTransactions``."""
+
+    def __init__(
+        self,
+        node_id: int,
+        config: TransactionConfig,
+        plane: MetadataPlane,
+        shards: Shards[TransactionRuntime],
+    ) -> None:
+        self.node_id = node_id
+        self._config = config
+        self._plane = plane
+        self._shards = shards
+        self._images = FreshImages(plane)
+
+    async def answer(self, method: str, request: Any) -> Any:
+        """Serve a call. Raises ServiceError."""
+        return await _METHODS[method](self, request)
+
+    async def _init_producer(
+        self, request: public_pb.InitTransactionsRequest
+    ) -> public_pb.InitTransactionsResponse:
+        name = request.transactional_id
+        current = Producer.of(request.current) if request.HasField("current") else None
+        producer: Producer = await self._run(
+            name,
+            lambda unused_id, core, now: core.init_producer(
+                name, request.timeout_ms, current, unused_id, now
+            ),
+        )
+        return public_pb.InitTransactionsResponse(
+            producer=producer.message(), coordinator_id=self.node_id
+        )
+
+    async def _join(self, request: pb.JoinTransactionRequest) -> pb.JoinTransactionResponse:
+        name, producer = request.transactional_id, Producer.of(request.producer)
+        partitions = [(one.topic_id, one.partition) for one in request.partitions]
+        group_ids = [request.group_id] if request.group_id else []
+        if not request.verify_only:
+            await self._check_partitions(partitions)
+            if group_ids or not partitions:
+                check_group_id(request.group_id)
+        number: int = await self._run(
+            name,
+            lambda _, core, now: core.join(
+                name, producer, partitions, group_ids, now, verify_only=request.verify_only
+            ),
+        )
+        return pb.JoinTransactionResponse(number=number)
+
+    async def _end(self, wrapper: pb.EndRequest) -> public_pb.EndTransactionResponse:
+        request = wrapper.request
+        name, producer = request.transactional_id, Producer.of(request.producer)
+        following: Producer = await self._run(
+            name,
+            lambda unused_id, core, now: core.end(
+                name, producer, unused_id, now, commit=request.commit, keep_epoch=wrapper.keep_epoch
+            ),
+        )
+        return public_pb.EndTransactionResponse(
+            producer=following.message(), coordinator_id=self.node_id
+        )
+
+    async def _abort(
+        self, request: public_pb.AbortTransactionRequest
+    ) -> public_pb.AbortTransactionResponse:
+        name = request.transactional_id
+        aborted = await self._shard(name).call(lambda core, now: core.abort(name, now))
+        return public_pb.AbortTransactionResponse(
+            transaction=describe(name, aborted, self._plane.image, self.node_id)
+        )
+
+    async def _describe(
+        self, request: public_pb.DescribeTransactionRequest
+    ) -> public_pb.DescribeTransactionResponse:
+        name = request.transactional_id
+        found = await self._shard(name).call(lambda core, _: core.describe(name))
+        return public_pb.DescribeTransactionResponse(
+            transaction=describe(name, found, self._plane.image, self.node_id)
+        )
+
+    async def _list(self, wrapper: pb.ListShardsRequest) -> public_pb.ListTransactionsResponse:
+        response = public_pb.ListTransactionsResponse()
+        for number in wrapper.shards:
+            shard = self._shards.shard(self._plane.image, number)
+            found = await shard.call(partial(select, wrapper.request))
+            image = self._plane.image
+            response.transactions.extend(describe(*one, image, self.node_id) for one in found)
+        return response
+
+    def _shard(self, name: str) -> TransactionRuntime:
+        image = self._plane.image
+        number = image.shard_of_group(name)
+        if number is None or not image.transaction_shards:
+            raise ServiceError(Reason.COORDINATOR_LOADING, "the shards are being created")
+        return self._shards.shard(image, number)
+
+    async def _run(self, name: str, request: _Request[T]) -> T:
+        """Run a handler until it has a producer id, if it needs one, and no longer has to wait."""
+        now_s = asyncio.get_running_loop().time
+        end_s = now_s() + self._config.completion_wait_ms / 1000
+        unused_id = 0
+        while True:
+            shard = self._shard(name)
+            try:
+                reply = await shard.call(partial(request, unused_id))
+            except ProducerIdNeededError:
+                unused_id = await self._allocate_producer_id()
+                continue
+            if reply is not None:
+                return reply
+            if now_s() >= end_s:
+                raise ServiceError(
+                    Reason.CONCURRENT_TRANSACTIONS,
+                    f"the previous transaction of {name!r} is still being completed",
+                )
+            await shard.wait_for_markers(name, end_s - now_s())
+
+    async def _allocate_producer_id(self) -> int:
+        request = controller_pb.ExecuteRequest(
+            allocate_producer_id=metadata_pb.AllocateProducerIdRequest()
+        )
+        try:
+            response = await self._plane.execute(request, timeout_ms=_ALLOCATION_TIMEOUT_MS)
+        except ServiceError as error:
+            raise ServiceError(
+                Reason.COORDINATOR_LOADING, f"no producer id is available: {error.message}"
+            ) from None
+        return response.allocate_producer_id.producer_id
+
+    async def _check_partitions(self, partitions: list[Partition]) -> None:
+        """A partition that is missing from the image gets no marker, because it counts as deleted.
+        It may therefore join a transaction only after the image has shown it."""
+        image = self._plane.image
+        if any(image.partition(*one) is None for one in partitions):
+            if not await self._images.catch_up():
+                raise ServiceError(
+                    Reason.COORDINATOR_LOADING,
+                    "this coordinator does not know a partition of the request, and cannot reach "
+                    "the controller to check whether it exists",
+                )
+            image = self._plane.image
+        for topic_id, number in partitions:
+            if image.partition(topic_id, number) is None:
+                raise ServiceError(Reason.UNKNOWN_PARTITION, "a partition does not exist")
+            if (topic := image.topics[topic_id]).internal:
+                raise ServiceError(Reason.INTERNAL_TOPIC, f"{topic.name} is an internal topic")
+
+
+_METHODS: dict[str, Callable[[TransactionCalls, Any], Any]] = {
+    "InitProducer": TransactionCalls._init_producer,
+    "Join": TransactionCalls._join,
+    "End": TransactionCalls._end,
+    "Abort": TransactionCalls._abort,
+    "Describe": TransactionCalls._describe,
+    "List": TransactionCalls._list,
+}
+
+
+def _row(method: str) -> Row:
+    async def handle(calls: TransactionCalls, request: Any, caller: Caller) -> Any:
+        return await calls.answer(method, request)
+
+    return Row(method, handle, Operation.CLUSTER_ACTION, always(CLUSTER))
+
+
+TRANSACTION_COORDINATOR_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["TransactionCoordinatorService"], *map(_row, _METHODS)
+)

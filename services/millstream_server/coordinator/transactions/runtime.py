@@ -1,0 +1,91 @@
+"""Runs the shards of transactional ids, and completes the transactions that they have decided."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+import structlog
+
+from millstream_metadata.image import TRANSACTIONS_TOPIC, ShardLease
+from millstream_protocol.shortening import shortened
+from millstream_server.coordinator.shards.config import ShardEvents, ShardKind
+from millstream_server.coordinator.shards.log_interfaces import ShardLog
+from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntime
+from millstream_server.coordinator.shards.state_machine import ShardResult
+from millstream_server.coordinator.transactions.outcomes import OutcomeSender
+from millstream_server.coordinator.transactions.records import TRANSACTION_CODEC, Transaction
+from millstream_server.coordinator.transactions.shard import Outcome, Result, TransactionShard
+
+_log = structlog.get_logger()
+
+TRANSACTIONS = ShardKind(
+    topic=TRANSACTIONS_TOPIC,
+    leases=lambda image: image.transaction_shards,
+    codec=TRANSACTION_CODEC,
+    events=ShardEvents(
+        loaded="transactions loaded",
+        handed_over="transactions handed over",
+        unavailable="transactions unavailable, loading them again",
+        failed="serving transactions failed, loading them again",
+        replay_retried="loading transactions was interrupted, retrying",
+        write_retried="partition of __transaction_state not reachable, retrying",
+        stopped_early="stopping before all changes of transactions were stored",
+    ),
+)
+
+
+class TransactionRuntime(ShardRuntime[TransactionShard]):
+    """A shard of transactional ids. It writes markers only for a decision that is stored
+    (invariant 41), and the next owner writes them again if this one stops first."""
+
+    def __init__(
+        self,
+        lease: ShardLease,
+        node_id: int,
+        log: ShardLog,
+        sender: OutcomeSender,
+        outcomes: Counter[Outcome],
+        **options: Any,
+    ) -> None:
+        """``outcomes`` counts the decisions, and ``options`` are those of ``ShardRuntime``."""
+        super().__init__(TRANSACTIONS, lease, node_id, log, **options)
+        self._sender = sender
+        self._outcomes = outcomes
+        self._completing: dict[str, asyncio.Task[None]] = {}
+
+    async def wait_for_markers(self, name: str, timeout_s: float) -> None:
+        """Wait until the id's transaction is complete, the shard stops serving or the time ends."""
+        if (task := self._completing.get(name)) is not None:
+            await asyncio.wait((task,), timeout=timeout_s)
+
+    def _on_stored(self, result: ShardResult[Any, Any]) -> None:
+        assert isinstance(result, Result)
+        if result.outcome is not None:
+            self._outcomes[result.outcome] += 1
+        for name, transaction in result.ending:
+            if result.outcome is Outcome.TIMED_OUT:
+                _log.warning(
+                    "aborted a transaction after its timeout",
+                    transactional_id=shortened(name),
+                    timeout_ms=transaction.timeout_ms,
+                )
+            if self.phase is ShardPhase.SERVING:
+                self._completing[name] = self._loop.create_task(self._complete(name, transaction))
+
+    async def _complete(self, name: str, transaction: Transaction) -> None:
+        try:
+            await self._sender.deliver(name, transaction)
+        except Exception as bug:  # noqa: BLE001 - loading the shard again repeats the markers
+            self._fail(bug)
+            return
+        del self._completing[name]
+        self.change(lambda core, now: core.complete(name, now))
+
+    def _on_stopped_serving(self) -> None:
+        for task in self._completing.values():
+            task.cancel()
+        self._completing.clear()
+
+    def _log_fields(self) -> Mapping[str, object]:
+        return {"id_count": len(self.core.transactions), "open_count": len(self.core.active)}

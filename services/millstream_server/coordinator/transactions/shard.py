@@ -1,0 +1,397 @@
+"""The rules of transactions, as the state machine of one shard. This module does no I/O.
+
+    EMPTY or COMPLETE_*  ── join ──▶  ONGOING  ── end, timeout, new producer ──▶  PREPARE_*
+    PREPARE_*  ── all markers are written ──▶  COMPLETE_*
+
+The stored PREPARE record is the decision (invariant 41). A handler replies None if the request has
+to wait for the markers, and the caller then repeats it.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from enum import StrEnum
+from typing import Generic, TypeVar
+
+from msgspec.structs import replace
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.transactions.ids import unknown_id
+from millstream_server.coordinator.shards.state_machine import Moment, ShardResult
+from millstream_server.coordinator.shards.timers import Timers
+from millstream_server.coordinator.transactions.config import TransactionConfig
+from millstream_server.coordinator.transactions.records import (
+    Partition,
+    Phase,
+    Producer,
+    Record,
+    Transaction,
+)
+
+T = TypeVar("T")
+
+
+class Outcome(StrEnum):
+    """Why a transaction ended. The values are labels of a metric."""
+
+    COMMITTED = "committed"
+    ABORTED = "aborted"
+    TIMED_OUT = "timed_out"
+    FENCED = "fenced"
+    ABORTED_BY_OPERATOR = "aborted_by_operator"
+
+
+class Result(ShardResult[T, Record], Generic[T], frozen=True):
+    """The result of a handler, with the actions that follow when its records are stored."""
+
+    # The transactions whose markers must be written, with their transactional ids.
+    ending: Sequence[tuple[str, Transaction]] = ()
+    # Set if this result is the decision about the one transaction in ``ending``.
+    outcome: Outcome | None = None
+
+
+class ProducerIdNeededError(ServiceError):
+    """The request must be repeated with an unused producer id."""
+
+    def __init__(self) -> None:
+        super().__init__(Reason.INTERNAL, "the request needs a new producer id")
+
+
+class TransactionShard:
+    """The transactional ids of one shard. Handlers raise ServiceError before they change anything.
+
+    ``unused_id`` is a producer id that a handler may give to the producer, or 0 if the caller has
+    not allocated one yet.
+    """
+
+    def __init__(self, config: TransactionConfig) -> None:
+        self._config = config
+        #: By transactional id, in the order of their last change.
+        self.transactions: dict[str, Transaction] = {}
+        #: The transactions that are open or ending.
+        self.active: dict[str, Transaction] = {}
+        # The timeout of an open transaction, or the expiry of an idle id.
+        self._timers: Timers[str] = Timers()
+
+    # The interface of ``StateMachine``
+
+    def apply(self, record: Record) -> None:
+        """Apply a record."""
+        name, value = record.transactional_id, record.value
+        self.transactions.pop(name, None)
+        self.active.pop(name, None)
+        if value is not None:
+            self.transactions[name] = value
+            if value.is_active:
+                self.active[name] = value
+
+    def loaded(self, now: Moment) -> Result[None]:
+        """Start the timers, and write the markers of all decided transactions again."""
+        for name, one in self.transactions.items():
+            self._start_timer(name, one, now)
+        return Result(None, ending=[pair for pair in self.active.items() if pair[1].is_ending])
+
+    def next_timer_ms(self) -> int | None:
+        """Return when the next transaction times out or the next id expires."""
+        return self._timers.next_due_ms()
+
+    def fire(self, now: Moment) -> Iterator[Result[None]]:
+        """Abort the transactions that have timed out, and forget the ids that have expired."""
+        for name, _ in self._timers.take_due(now.monotonic_ms):
+            one = self.transactions[name]
+            if one.phase is Phase.ONGOING:
+                yield self._abort(name, one, Outcome.TIMED_OUT, now, None)
+            else:
+                yield Result(None, [self._forget(name)])
+
+    # Requests of producers
+
+    def init_producer(
+        self, name: str, timeout_ms: int, current: Producer | None, unused_id: int, now: Moment
+    ) -> Result[Producer | None]:
+        """Give a producer its next epoch. Without ``current``, the producer takes over the id."""
+        if not 0 < timeout_ms <= self._config.timeout_ms_max:
+            raise ServiceError(
+                Reason.INVALID_TRANSACTION_TIMEOUT,
+                f"the transaction timeout is {timeout_ms} ms, but must be 1 to "
+                f"{self._config.timeout_ms_max} ms (transaction.max.timeout.ms)",
+            )
+        one = self.transactions.get(name)
+        if one is None:
+            return self._add(name, Transaction(_first_epoch(unused_id), timeout_ms), now)
+        if current not in (None, one.producer, one.previous):
+            raise _fenced(name)
+        if one.is_ending:
+            return Result(None, scope=name)
+        if current is not None and current == one.previous:
+            return self._repeat_epoch(name, one, unused_id, now)
+        if one.phase is Phase.ONGOING:
+            outcome = Outcome.FENCED if current is None else Outcome.ABORTED
+            return self._abort(name, one, outcome, now, None)
+        producer = self._next_epoch(one.producer, unused_id)
+        renewed = Transaction(producer, timeout_ms, number=one.number, previous=current)
+        return Result(producer, [self._store(name, renewed, now)])
+
+    def join(
+        self,
+        name: str,
+        producer: Producer,
+        partitions: Collection[Partition],
+        group_ids: Collection[str],
+        now: Moment,
+        *,
+        verify_only: bool,
+    ) -> Result[int | None]:
+        """Add partitions and groups to the producer's transaction, and reply with its number."""
+        one = self._of_producer(name, producer)
+        if producer != one.producer:
+            raise _outdated(name, one)
+        is_open = one.phase is Phase.ONGOING
+        if (
+            is_open
+            and one.partitions.issuperset(partitions)
+            and one.group_ids.issuperset(group_ids)
+        ):
+            return Result(one.number, scope=name)
+        if verify_only:
+            raise ServiceError(
+                Reason.INVALID_TRANSACTION_STATE,
+                f"the transactional id {name!r} has no open transaction with this partition or "
+                "group",
+            )
+        if one.is_ending:
+            return Result(None, scope=name)
+        if not is_open:
+            one = replace(one, phase=Phase.ONGOING, number=one.number + 1, started_ms=now.wall_ms)
+        one = replace(
+            one,
+            partitions=one.partitions.union(partitions),
+            group_ids=one.group_ids.union(group_ids),
+        )
+        self._check_size(name, one)
+        return Result(one.number, [self._store(name, one, now, keep_timer=is_open)])
+
+    def end(
+        self,
+        name: str,
+        producer: Producer,
+        unused_id: int,
+        now: Moment,
+        *,
+        commit: bool,
+        keep_epoch: bool,
+    ) -> Result[Producer | None]:
+        """Decide the producer's transaction, and reply with the identity for its next one."""
+        one = self._of_producer(name, producer)
+        complete = Phase.COMPLETE_COMMIT if commit else Phase.COMPLETE_ABORT
+        if producer != one.producer:
+            # A retry, or the abort of a transaction that the coordinator has aborted. Either way,
+            # it must not affect the transaction of the newer epoch (invariant 43).
+            if one.previous_outcome is not complete:
+                is_committed = one.previous_outcome is Phase.COMPLETE_COMMIT
+                raise _contradiction(name, commit) if is_committed else _outdated(name, one)
+            return self._repeat_epoch(name, one, unused_id, now)
+        if keep_epoch:
+            return self._end_in_epoch(name, one, commit, now)
+        if one.is_ending:
+            return Result(None, scope=name)
+        following = self._next_epoch(producer, unused_id)
+        ended = replace(one, producer=following, previous=producer, previous_outcome=complete)
+        if one.phase is not Phase.ONGOING:
+            # The new epoch rejects a first batch that is still on its way.
+            return Result(following, [self._store(name, replace(ended, phase=complete), now)])
+        outcome = Outcome.COMMITTED if commit else Outcome.ABORTED
+        return self._decide(name, ended, _fencing(producer), outcome, now, following)
+
+    def _end_in_epoch(
+        self, name: str, one: Transaction, commit: bool, now: Moment
+    ) -> Result[Producer | None]:
+        """End a Kafka client's transaction. A request without an open transaction is a retry."""
+        if one.phase is Phase.ONGOING:
+            outcome = Outcome.COMMITTED if commit else Outcome.ABORTED
+            return self._decide(name, one, one.producer, outcome, now, one.producer)
+        if one.phase is Phase.EMPTY:
+            raise _not_open(name)
+        if one.is_committed != commit:
+            raise _contradiction(name, commit)
+        return Result(one.producer, scope=name)
+
+    # Other events
+
+    def abort(self, name: str, now: Moment) -> Result[Transaction]:
+        """Abort a transaction for an operator, and reply with its new state."""
+        one = self.describe(name).reply
+        if one.phase is Phase.PREPARE_ABORT:
+            return Result(one, scope=name)
+        if one.phase is not Phase.ONGOING:
+            raise _not_open(name)
+        result = self._abort(name, one, Outcome.ABORTED_BY_OPERATOR, now, one)
+        return replace(result, reply=self.transactions[name])
+
+    def describe(self, name: str) -> Result[Transaction]:
+        """Reply with the state of a transactional id."""
+        if name not in self.transactions:
+            raise unknown_id(name, from_producer=False)
+        return Result(self.transactions[name], scope=name)
+
+    def complete(self, name: str, now: Moment) -> Result[None]:
+        """Record that every partition and group of a decided transaction has its outcome."""
+        one = self.transactions[name]
+        assert one.is_ending
+        done = replace(
+            one,
+            phase=Phase.COMPLETE_COMMIT if one.is_committed else Phase.COMPLETE_ABORT,
+            partitions=frozenset(),
+            group_ids=frozenset(),
+            marker=None,
+        )
+        return Result(None, [self._store(name, done, now)])
+
+    # Checks
+
+    def _of_producer(self, name: str, producer: Producer) -> Transaction:
+        """Return the state of an id whose newest or previous identity is ``producer``."""
+        one = self.transactions.get(name)
+        if one is None:
+            raise unknown_id(name, from_producer=True)
+        if producer == one.previous:
+            return one
+        if producer.producer_id != one.producer.producer_id:
+            raise ServiceError(
+                Reason.INVALID_PRODUCER_ID_MAPPING,
+                f"the transactional id {name!r} no longer has producer id {producer.producer_id}",
+            )
+        if producer.epoch != one.producer.epoch or producer.epoch >= self._config.epoch_max:
+            raise _fenced(name)
+        return one
+
+    def _check_size(self, name: str, one: Transaction) -> None:
+        if one.bytes_max(name) > self._config.record_bytes_max:
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the transaction's id, {len(one.partitions)} partitions and {len(one.group_ids)} "
+                "groups do not fit into one record (message.max.bytes)",
+            )
+
+    # Epochs
+
+    def _next_epoch(self, producer: Producer, unused_id: int) -> Producer:
+        following = _fencing(producer)
+        return following if following.epoch < self._config.epoch_max else _first_epoch(unused_id)
+
+    def _repeat_epoch(
+        self, name: str, one: Transaction, unused_id: int, now: Moment
+    ) -> Result[Producer | None]:
+        """Reply with the epoch that has replaced the producer's. If an abort has used up the
+        epochs, the producer gets a new id."""
+        if one.producer.epoch < self._config.epoch_max:
+            return Result(one.producer, scope=name)
+        producer = _first_epoch(unused_id)
+        return Result(producer, [self._store(name, replace(one, producer=producer), now)])
+
+    # Changes
+
+    def _add(self, name: str, one: Transaction, now: Moment) -> Result[Producer | None]:
+        self._check_size(name, one)
+        records = []
+        if len(self.transactions) >= self._config.ids_per_shard_max:
+            records.append(self._forget(self._longest_idle(now)))
+        return Result(one.producer, [*records, self._store(name, one, now)])
+
+    def _longest_idle(self, now: Moment) -> str:
+        name = next((name for name in self.transactions if name not in self.active), None)
+        idle_ms = 0 if name is None else now.wall_ms - self.transactions[name].updated_ms
+        if name is None or idle_ms < self._config.timeout_ms_max:
+            raise ServiceError(
+                Reason.THROTTLED,
+                f"the shard has {len(self.transactions)} transactional ids that were used "
+                "recently: reuse ids instead of creating new ones",
+            )
+        return name
+
+    def _abort(
+        self, name: str, one: Transaction, outcome: Outcome, now: Moment, reply: T
+    ) -> Result[T]:
+        """Abort with a new epoch, so that the producer cannot continue the transaction. It may
+        learn the new epoch, unless another producer is taking over."""
+        marker = _fencing(one.producer)
+        previous = None if outcome is Outcome.FENCED else one.producer
+        one = replace(
+            one, producer=marker, previous=previous, previous_outcome=Phase.COMPLETE_ABORT
+        )
+        return self._decide(name, one, marker, outcome, now, reply)
+
+    def _decide(
+        self, name: str, one: Transaction, marker: Producer, outcome: Outcome, now: Moment, reply: T
+    ) -> Result[T]:
+        phase = Phase.PREPARE_COMMIT if outcome is Outcome.COMMITTED else Phase.PREPARE_ABORT
+        record = self._store(name, replace(one, phase=phase, marker=marker), now)
+        return Result(reply, [record], ending=[(name, self.transactions[name])], outcome=outcome)
+
+    def _store(
+        self, name: str, one: Transaction, now: Moment, *, keep_timer: bool = False
+    ) -> Record:
+        one = replace(one, updated_ms=now.wall_ms)
+        record = Record(name, one)
+        self.apply(record)
+        if not keep_timer:
+            self._start_timer(name, one, now)
+        return record
+
+    def _forget(self, name: str) -> Record:
+        record = Record(name, None)
+        self.apply(record)
+        self._timers.cancel(name)
+        return record
+
+    def _start_timer(self, name: str, one: Transaction, now: Moment) -> None:
+        if one.is_ending:
+            self._timers.cancel(name)
+            return
+        if one.phase is Phase.ONGOING:
+            since_ms, limit_ms = one.started_ms, one.timeout_ms
+        else:
+            since_ms, limit_ms = one.updated_ms, self._config.id_expiration_ms
+        # The previous owner's clock may have been ahead (invariant 36, clocks).
+        passed_ms = max(0, now.wall_ms - since_ms)
+        self._timers.set(name, now.monotonic_ms + limit_ms - passed_ms)
+
+
+def _first_epoch(unused_id: int) -> Producer:
+    if not unused_id:
+        raise ProducerIdNeededError
+    return Producer(unused_id, 0)
+
+
+def _fencing(producer: Producer) -> Producer:
+    return Producer(producer.producer_id, producer.epoch + 1)
+
+
+def _fenced(name: str) -> ServiceError:
+    return ServiceError(
+        Reason.PRODUCER_FENCED, f"another producer has taken over the transactional id {name!r}"
+    )
+
+
+def _outdated(name: str, one: Transaction) -> ServiceError:
+    """The error for a request with the running producer's previous epoch."""
+    if one.previous_outcome is Phase.COMPLETE_ABORT:
+        return ServiceError(
+            Reason.TRANSACTION_ABORTED,
+            f"the transaction of {name!r} has been aborted: it was open for longer than its "
+            f"timeout of {one.timeout_ms} ms, or its producer or an operator aborted it",
+        )
+    return ServiceError(
+        Reason.INVALID_PRODUCER_EPOCH, f"the producer of {name!r} already has a newer epoch"
+    )
+
+
+def _not_open(name: str) -> ServiceError:
+    return ServiceError(
+        Reason.INVALID_TRANSACTION_STATE, f"the transactional id {name!r} has no open transaction"
+    )
+
+
+def _contradiction(name: str, commit: bool) -> ServiceError:
+    decided = "aborted" if commit else "committed"
+    return ServiceError(
+        Reason.INVALID_TRANSACTION_STATE, f"the transaction of {name!r} is already {decided}"
+    )
