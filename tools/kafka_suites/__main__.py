@@ -58,6 +58,9 @@ def main() -> int:
             except NotInstalledError as error:
                 progress(f"the tests of {name} cannot be fetched: {error}")
                 return 1
+            except python_clients.IncompleteRunError as error:
+                progress(f"the tests of {name} did not complete: {error}")
+                return 1
     print_result({**results, "left_out": left_out})
     return int(any(one["exit_code"] for one in results.values()) or bool(only and left_out))
 

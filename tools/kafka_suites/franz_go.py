@@ -10,12 +10,14 @@ import re
 import shutil
 import subprocess
 import tomllib
-from collections import Counter, defaultdict
+from collections import defaultdict
+from functools import partial
 from pathlib import Path
 
 from tests.kafka.single_node import single_node
 from tools.benchmarks.peers.install import program, run
 from tools.figures import progress
+from tools.kafka_suites.reruns import run_with_reruns
 
 MODULE = "github.com/twmb/franz-go"
 _PACKAGE = "pkg/kgo"
@@ -41,6 +43,10 @@ class FranzGo:
         if unknown := listed.keys() - tests:
             raise ValueError(f"left_out.toml lists tests that do not exist: {sorted(unknown)}")
         chosen = sorted(one for one in tests if one not in listed or "fails_with" in listed[one])
+        return run_with_reruns(partial(self._run_once, source, chosen), folder)
+
+    def _run_once(self, source, tests, folder, only):
+        chosen, listed = only or tests, _listed()
         command = [
             program("go"),
             "test",
@@ -55,18 +61,18 @@ class FranzGo:
                 command, cwd=source, env=environment, stdout=subprocess.PIPE, text=True
             )
         results, output = read_events(done.stdout.splitlines())
-        counts = Counter()
+        outcomes = {}
         for name in chosen:
             found = outcome(results.get(name), "".join(output[name]), listed.get(name))
-            counts[found] += 1
+            outcomes[name] = found
             progress(f"{found} {name}")
             if found == "failed" and name in listed and results.get(name) != "fail":
                 progress("This test does not fail: remove it from left_out.toml.")
             elif found == "failed":
                 progress("".join(output[name][-_SHOWN_LINES:]))
-        if counts["failed"]:  # a build error, a panic or a timeout belongs to no test
+        if "failed" in outcomes.values():  # a build error, a panic or a timeout belongs to no test
             progress("".join(output[""][:_SHOWN_LINES]))
-        return {**counts, "exit_code": int("failed" in counts)}
+        return outcomes
 
 
 def download(module, version):

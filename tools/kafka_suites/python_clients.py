@@ -3,29 +3,26 @@
 Before raising a version, read the new tests for addresses that they dial, and for downloads.
 """
 
+import json
 import os
 import subprocess
 import sys
 import tempfile
-from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from xml.etree import ElementTree
 
 from tests.kafka.single_node import single_node
 from tools.benchmarks.peers.install import program, run
+from tools.kafka_suites.reruns import run_with_reruns
 
 _PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
 _PLUGINS = Path(__file__).with_name("plugins")
 
 
-def _outcome(case: ElementTree.Element) -> str:
-    if any(part.tag in ("failure", "error") for part in case):
-        return "failed"
-    if (skipped := case.find("skipped")) is None:
-        return "passed"
-    return "failed_as_listed" if skipped.get("type") == "pytest.xfail" else "skipped"
+class IncompleteRunError(Exception):
+    """pytest crashed, or could not collect the tests."""
 
 
 @dataclass(frozen=True)
@@ -51,30 +48,23 @@ class Suite:
         return ""
 
     def run(self, programs: Path, folder: Path) -> dict[str, int]:
-        """Run the tests, and return the count of each outcome and pytest's exit code. Raises
-        NotInstalledError.
+        """Run the tests, and return the count of each outcome and an exit code. Raises
+        NotInstalledError and IncompleteRunError."""
+        return run_with_reruns(partial(self._run_once, self._fetch(programs)), folder)
 
-        Some tests poll for only two seconds, which a busy machine can exceed. A failed suite
-        therefore runs once more on a new node, and the result names the earlier failures.
-        """
-        fetched = self._fetch(programs)
-        first = self._run_once(fetched, folder / "first")
-        if not first["exit_code"]:
-            return first
-        second = self._run_once(fetched, folder / "second")
-        return {**second, "failed_in_first_run": first.get("failed", 0)}
-
-    def _run_once(self, fetched: Path, folder: Path) -> dict[str, int]:
-        report = folder / "report.xml"
+    def _run_once(self, fetched: Path, folder: Path, only: list[str] | None) -> dict[str, str]:
+        report = folder / "outcomes.json"
         with single_node(folder, num_partitions=self.partitions) as node:
             environment = {
                 "PYTHONPATH": os.pathsep.join(map(str, [_PLUGINS, fetched / "packages"])),
                 "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
                 "BROKERS": node.kafka_bootstrap,
                 "SUITE": self.package,
+                "OUTCOMES": str(report),
+                "RERUN": json.dumps(only),
                 **self.environment,
             }
-            plugins = ["pytest_timeout", "selection", f"{self.module}_adapter"]
+            plugins = ["pytest_timeout", "selection", "outcomes", f"{self.module}_adapter"]
             options = [
                 "-q",
                 "-rfEsx",
@@ -84,11 +74,13 @@ class Suite:
                 "--rootdir=.",
                 "--confcutdir=.",
             ]
-            options += [f"--junitxml={report}", *(f"-p{name}" for name in plugins)]
+            options += [f"-p{name}" for name in plugins]
             command = [sys.executable, "-m", "pytest", *options, *self.arguments]
             done = subprocess.run(command, cwd=fetched / "source", env=os.environ | environment)
-        cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
-        return {**Counter(map(_outcome, cases)), "exit_code": done.returncode}
+        if not report.exists():
+            raise IncompleteRunError(f"pytest exited with code {done.returncode}")
+        outcomes: dict[str, str] = json.loads(report.read_text())
+        return outcomes
 
     def _fetch(self, programs: Path) -> Path:
         """A folder with the tests in ``source`` and the client in ``packages``. Raises

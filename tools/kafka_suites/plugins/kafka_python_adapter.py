@@ -6,7 +6,7 @@ from pathlib import Path
 from types import ModuleType
 from unittest.mock import Mock
 
-import kafka_python_rejoin  # noqa: F401
+import kafka_python_corrections  # noqa: F401
 
 os.environ["KAFKA_URI"] = f"kafka://{os.environ['BROKERS']}"
 os.environ["KAFKA_VERSION"] = "4.1.0"

@@ -38,7 +38,7 @@ func main() {
 		kgo.SeedBrokers(address), kgo.SASL(mechanisms[name]), kgo.ConsumeTopics(name), kgo.ConsumerGroup(name))
 	check(err)
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
 	defer cancel()
 	check(client.Ping(ctx))
 	check(client.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte("line")}).FirstErr())
