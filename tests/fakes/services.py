@@ -19,6 +19,8 @@ from millstream_server.broker.servicer import (
 )
 from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
+from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
+from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
 from millstream_server.security.serving.servicer import SECURITY_SERVICE
@@ -30,12 +32,14 @@ PUBLIC_SERVICES = (
     MONITORING_SERVICE,
     SEARCH_SERVICE,
     SECURITY_SERVICE,
+    TRANSACTION_SERVICE,
 )
 INTERNAL_SERVICES = (
     CONTROLLER_SERVICE,
     PARTITION_SEARCH_SERVICE,
     RAFT_SERVICE,
     REPLICATION_SERVICE,
+    TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
 )
 

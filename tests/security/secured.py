@@ -14,6 +14,7 @@ from millstream.v1 import (
     monitoring_service_pb2_grpc,
     search_service_pb2_grpc,
     security_service_pb2_grpc,
+    transaction_service_pb2_grpc,
 )
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
@@ -24,7 +25,7 @@ TIMEOUT_S = 20
 
 
 def acl(user, operation, resource="cluster", *, deny=False, host="*"):
-    """``resource`` is ``cluster``, ``topic:NAME`` or ``group:NAME``. ``NAME*`` is a prefix."""
+    """``resource`` is ``cluster`` or ``TYPE:NAME``, such as ``topic:a``. ``NAME*`` is a prefix."""
     kind, _, name = resource.partition(":")
     prefixed = len(name) > 1 and name.endswith("*")
     return pb.Acl(
@@ -59,6 +60,7 @@ class Client:
         self.monitoring = monitoring_service_pb2_grpc.MonitoringServiceStub(self)
         self.search = search_service_pb2_grpc.SearchServiceStub(self)
         self.security = security_service_pb2_grpc.SecurityServiceStub(self)
+        self.transactions = transaction_service_pb2_grpc.TransactionServiceStub(self)
 
     def __getattr__(self, kind):
         def method(*arguments, **options):

@@ -18,7 +18,9 @@ from tests.security.secured import TIMEOUT_S, acl, secured_cluster
 
 SERVICE_OF = {name: one for one in (*PUBLIC_SERVICES, OTLP_LOGS_SERVICE) for name in one.rows}
 ID = "the id of topic a"
-A, G = "topic:a", "group:g"
+A, G, T = "topic:a", "group:g", "transactional_id:t"
+TRANSACTION = {"transactional_id": "t"}
+EVERYTHING = ("cluster", "topic:*", "group:*", "transactional_id:*")
 GROUP, OFFSETS = {"group_id": "g"}, {"offsets": [{"topic": "a"}]}
 PARTITIONS = {"partitions": [{"topic": "a", "partitions": [0]}]}
 SEE_CLUSTER, ALTER_CLUSTER = [("DESCRIBE", "cluster")], [("ALTER", "cluster")]
@@ -65,6 +67,13 @@ CASES = {
     "ListPartitionReassignments": ({}, SEE_CLUSTER),
     "DecommissionBroker": ({"node_id": 99}, ALTER_CLUSTER),
     "DrainBroker": ({"node_id": 99}, ALTER_CLUSTER),
+    "InitTransactions": (TRANSACTION, [("WRITE", T)]),
+    "EndTransaction": (TRANSACTION, [("WRITE", T)]),
+    "ListTransactions": ({}, []),
+    "DescribeTransaction": (TRANSACTION, [("DESCRIBE", T)]),
+    "AbortTransaction": (TRANSACTION, [("WRITE", T)]),
+    "ListHangingTransactions": ({"topics": ["a"]}, [("DESCRIBE", A)]),
+    "AbortHangingTransaction": ({"topic": "a"}, [*ALTER_CLUSTER, ("DESCRIBE", A)]),
     "DescribeHealth": ({}, SEE_CLUSTER),
     "DescribeTopicUsage": ({"topics": ["a"]}, [("DESCRIBE", A)]),
     "DescribeBrokerUsage": ({}, SEE_CLUSTER),
@@ -194,7 +203,7 @@ def test_a_method_needs_exactly_its_permissions_on_every_protocol(node, method):
         user = f"{method}-lacks-{number}"
         callers[user] = [acl(user, *one) for one in needed if one != lacking], "denied"
         user = f"{method}-denied-{number}"
-        everything = [acl(user, "ALL", one) for one in ("cluster", "topic:*", "group:*")]
+        everything = [acl(user, "ALL", one) for one in EVERYTHING]
         callers[user] = [*everything, acl(user, *lacking, deny=True)], "denied"
     ways = [node.grpc, node.forwarded] + [node.http] * (not descriptor_of(method).client_streaming)
     found, expected = {}, {}

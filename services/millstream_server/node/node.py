@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from millstream_server.broker.app import BrokerApp
     from millstream_server.cluster.group_front import GroupFront
     from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+    from millstream_server.cluster.transactions.hanging import HangingTransactions
     from millstream_server.cluster.transactions.servicer import TransactionServicer
     from millstream_server.coordinator.app import CoordinatorApp
     from millstream_server.kafka.port.exchange import DirectRoute
@@ -118,6 +119,7 @@ class Node:
         self._public_metadata: MetadataServicer | None = None
         self._groups: GroupFront | None = None
         self._transactions: TransactionCoordinators | None = None
+        self._hanging: HangingTransactions | None = None
         self._public_transactions: TransactionServicer | None = None
         self._services: list[str] = []
 
@@ -407,11 +409,13 @@ class Node:
         if self._broker is not None or self._coordinator is not None:
             from millstream_server.cluster.group_front import GroupFront
             from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+            from millstream_server.cluster.transactions.hanging import HangingTransactions
             from millstream_server.cluster.transactions.servicer import TransactionServicer
 
             local = self._coordinator.transactions.calls if self._coordinator is not None else None
             self._transactions = TransactionCoordinators(self._view, dial, local)
-            self._public_transactions = TransactionServicer(self._transactions)
+            self._hanging = HangingTransactions(self._view, self._transactions, dial)
+            self._public_transactions = TransactionServicer(self._transactions, self._hanging)
             self._groups = GroupFront(
                 self._view,
                 identity.node_id,
@@ -511,6 +515,8 @@ class Node:
             await self._broker.stop()
         if self._ports is not None:
             await asyncio.gather(*(kafka.stop(_GRACE_S) for kafka in self._ports.kafka))
+        if self._hanging is not None:
+            await self._hanging.close()
         if self._transactions is not None:
             await self._transactions.close()
         if self._public_metadata is not None:

@@ -1,9 +1,14 @@
 """Serves `TransactionService` on every broker and coordinator."""
 
+from typing import Any
+
 from millstream.v1 import transaction_service_pb2 as pb
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
     ANY_TRANSACTIONAL_ID,
+    CLUSTER,
     GROUP,
     TOPIC,
     TRANSACTIONAL_ID,
@@ -11,8 +16,9 @@ from millstream_server.runtime.rpc.access import (
     Operation,
     always,
     one_transactional_id,
+    topics,
 )
-from millstream_server.runtime.rpc.audit import Audit
+from millstream_server.runtime.rpc.audit import Audit, Names
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.rpc.table import CallTable
@@ -21,8 +27,9 @@ from millstream_server.runtime.rpc.table import CallTable
 class TransactionServicer:
     """Passes the calls of clients on to the coordinators."""
 
-    def __init__(self, coordinators: TransactionCoordinators) -> None:
+    def __init__(self, coordinators: TransactionCoordinators, hanging: HangingTransactions) -> None:
         self._coordinators = coordinators
+        self._hanging = hanging
 
     def register(self, table: CallTable) -> None:
         """Add the service to a table of calls."""
@@ -66,6 +73,22 @@ class TransactionServicer:
         aborted = await self._coordinators.abort(request.transactional_id)
         return pb.AbortTransactionResponse(transaction=visible_part(aborted, caller.access))
 
+    async def list_hanging_transactions(
+        self, request: pb.ListHangingTransactionsRequest, caller: Caller
+    ) -> pb.ListHangingTransactionsResponse:
+        """List the hanging transactions in topics that the caller may describe."""
+        found = await self._hanging.find(
+            request.topics, lambda name: caller.access.permits(TOPIC, name)
+        )
+        return pb.ListHangingTransactionsResponse(transactions=found)
+
+    async def abort_hanging_transaction(
+        self, request: pb.AbortHangingTransactionRequest, caller: Caller
+    ) -> pb.AbortHangingTransactionResponse:
+        """Abort a hanging transaction in one partition."""
+        aborted = await self._hanging.abort(request.topic, request.partition, request.start_offset)
+        return pb.AbortHangingTransactionResponse(transaction=aborted)
+
 
 def visible_part(transaction: pb.Transaction, access: Access) -> pb.Transaction:
     """Remove the topics and groups that the caller may not describe, and return the description."""
@@ -77,6 +100,10 @@ def visible_part(transaction: pb.Transaction, access: Access) -> pb.Transaction:
             one for one in transaction.group_ids if access.permits(GROUP, one, Operation.DESCRIBE)
         ]
     return transaction
+
+
+def _hanging_place(request: pb.AbortHangingTransactionRequest, names: Names) -> dict[str, Any]:
+    return {"partition": request.partition, "start_offset": request.start_offset}
 
 
 TRANSACTION_SERVICE = Service(
@@ -109,5 +136,19 @@ TRANSACTION_SERVICE = Service(
         Operation.WRITE,
         one_transactional_id,
         audit=Audit(TRANSACTIONAL_ID),
+    ),
+    Row(
+        "ListHangingTransactions",
+        TransactionServicer.list_hanging_transactions,
+        Operation.DESCRIBE,
+        lambda request: topics(request.topics) or [ANY_TOPIC],
+    ),
+    # ALTER on the cluster, as for Kafka's WriteTxnMarkers. The response describes the topic.
+    Row(
+        "AbortHangingTransaction",
+        TransactionServicer.abort_hanging_transaction,
+        Operation.ALTER,
+        lambda request: [CLUSTER, *topics([request.topic], Operation.DESCRIBE)],
+        audit=Audit(TOPIC, _hanging_place),
     ),
 )

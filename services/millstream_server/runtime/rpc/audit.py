@@ -41,7 +41,7 @@ def listed(entries: Iterable[str]) -> list[str]:
 class Audit(Struct, frozen=True):
     """The fields that the audit line of a method takes from its request."""
 
-    #: The line names the call's first resource of this type, under the key ``topic`` or ``group``.
+    #: The line names the call's first resource of this type, under a key such as ``topic``.
     subject: ResourceType | None = None
     #: Returns the other fields.
     details: Callable[[Any, Names], dict[str, Any]] = lambda request, names: {}

@@ -41,6 +41,8 @@ EVERYDAY = {
     "CommitOffsets",
     "OpenRequestSession",
     "AllocateProducerId",
+    "InitTransactions",
+    "EndTransaction",
     # These have side effects only if auto.create.topics.enable is set.
     "DescribeTopics",
     "FindCoordinator",

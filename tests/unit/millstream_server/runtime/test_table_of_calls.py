@@ -12,7 +12,9 @@ from millstream_server.broker.servicer import OTLP_LOGS_SERVICE
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
+    ANY_TRANSACTIONAL_ID,
     CLUSTER,
+    TRANSACTIONAL_ID,
     Operation,
     Resource,
     groups,
@@ -29,6 +31,7 @@ ID = b"i" * 16
 A, B, BY_ID = topics(["a", "b", ID])
 [G] = groups(["g"])
 GROUP = {"group_id": "g"}
+T, TRANSACTION = Resource(TRANSACTIONAL_ID, "t"), {"transactional_id": "t"}
 
 # A method, the fields of a request, and the expected operation and resources.
 SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
@@ -91,6 +94,19 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("ListPartitionReassignments", {}, "DESCRIBE", [CLUSTER]),
     ("DecommissionBroker", {}, "ALTER", [CLUSTER]),
     ("DrainBroker", {}, "ALTER", [CLUSTER]),
+    ("InitTransactions", TRANSACTION, "WRITE", [T]),
+    ("EndTransaction", TRANSACTION, "WRITE", [T]),
+    ("ListTransactions", {}, "DESCRIBE", [ANY_TRANSACTIONAL_ID]),
+    ("DescribeTransaction", TRANSACTION, "DESCRIBE", [T]),
+    ("AbortTransaction", TRANSACTION, "WRITE", [T]),
+    ("ListHangingTransactions", {}, "DESCRIBE", [ANY_TOPIC]),
+    ("ListHangingTransactions", {"topics": ["a", "b"]}, "DESCRIBE", [A, B]),
+    (
+        "AbortHangingTransaction",
+        {"topic": "a"},
+        "ALTER",
+        [CLUSTER, *topics(["a"], Operation.DESCRIBE)],
+    ),
     ("DescribeHealth", {}, "DESCRIBE", [CLUSTER]),
     ("DescribeTopicUsage", {}, "DESCRIBE", [ANY_TOPIC]),
     ("DescribeTopicUsage", {"topics": ["a", "b"]}, "DESCRIBE", [A, B]),
