@@ -34,8 +34,9 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Keep the newest record of each key, as Kafka does for its topic of committed offsets.
 OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "compact"})
-# The decision about a transaction must survive a power failure, whatever the cluster's default is.
-_TRANSACTIONS_TOPIC_CONFIGS = {**OFFSETS_TOPIC_CONFIGS, "flush.mode": FLUSH_FSYNC}
+# The decision about a transaction and its offsets must survive a power failure, whatever the
+# cluster's default is.
+_SYNCED = {"flush.mode": FLUSH_FSYNC}
 
 # The replicas that a client chose for each new partition. None means that they are placed by load
 # and rack.
@@ -127,12 +128,19 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
     configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
-    factor = len(topic.partitions[0].counted)
-    min_isr, flush_mode = _partition_settings(configs, factor, defaults)
+    command = _config_change(topic, configs, defaults)
     reply = pb.ExecuteResponse()
     reply.alter_configs.SetInParent()
     if body.validate_only or configs == topic.configs:
         return Decision(reply)
+    return Decision(reply, (command,))
+
+
+def _config_change(
+    topic: TopicState, configs: Mapping[str, str], defaults: ClusterDefaults
+) -> command_pb.MetadataCommand:
+    factor = len(topic.partitions[0].counted)
+    min_isr, flush_mode = _partition_settings(configs, factor, defaults)
     command = command_pb.ChangeTopicConfigs(
         topic_id=topic.topic_id,
         set={key: value for key, value in configs.items() if topic.configs.get(key) != value},
@@ -141,7 +149,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         flush_mode=flush_mode,
         exceptions=_min_isr_exceptions(topic, configs, min_isr, defaults),
     )
-    return Decision(reply, (command_pb.MetadataCommand(change_topic_configs=command),))
+    return command_pb.MetadataCommand(change_topic_configs=command)
 
 
 def ensure_offsets_topic(
@@ -165,16 +173,15 @@ def ensure_transactions_topic(
             f"transactions need the name {TRANSACTIONS_TOPIC}, which an ordinary topic has: "
             "copy that topic's records if you need them, and delete it",
         )
-    if not image.shards:
+    offsets = image.topic(OFFSETS_TOPIC)
+    if offsets is None:
         raise ServiceError(Reason.COORDINATOR_LOADING, f"{OFFSETS_TOPIC} must be created first")
-    return _internal_topic(
-        image,
-        TRANSACTIONS_TOPIC,
-        topic_id,
-        len(image.shards),
-        _TRANSACTIONS_TOPIC_CONFIGS,
-        defaults,
-    )
+    count, configs = len(offsets.partitions), {**OFFSETS_TOPIC_CONFIGS, **_SYNCED}
+    creation = _internal_topic(image, TRANSACTIONS_TOPIC, topic_id, count, configs, defaults)
+    if all(one.flush_mode == FLUSH_FSYNC for one in offsets.partitions):
+        return creation
+    syncing = _config_change(offsets, {**offsets.configs, **_SYNCED}, defaults)
+    return Decision(creation.reply, (*creation.commands, syncing))
 
 
 def _internal_topic(

@@ -283,9 +283,10 @@ def test_a_full_shard_replaces_only_an_id_that_has_long_been_idle():
 
 def test_a_transaction_that_would_not_fit_into_a_record_is_rejected():
     bench, producer = opened(record_bytes_max=1_000)
+    partitions = [(b"%16d" % number, 2**31) for number in range(29)]
+    bench.join(producer, *partitions[:28])
     with pytest.raises(ServiceError, match="do not fit into one record"):
-        for number in range(100):
-            bench.join(producer, (b"%16d" % number, 2**31))
+        bench.join(producer, *partitions)
     bench.end(producer)
     assert max(len(key) + len(value) for key, value in bench.log) <= 1_000
 
