@@ -45,6 +45,7 @@ if TYPE_CHECKING:
         UserInfo,
     )
     from millstream._admin.sync_admin import Admin
+    from millstream._admin.transaction_types import HangingTransaction, TransactionInfo
     from millstream._admin.types import (
         BrokerInfo,
         ClusterDescription,
@@ -140,6 +141,7 @@ _MODULES = {
         "TokenInfo",
         "UserInfo",
     ),
+    "_admin.transaction_types": ("HangingTransaction", "TransactionInfo"),
     "_admin.async_admin": ("AsyncAdmin",),
     "_consumer.async_consumer": ("AsyncConsumer",),
     "_producer.async_producer": ("AsyncProducer",),
@@ -203,6 +205,7 @@ __all__ = [
     "GroupLag",
     "GroupListing",
     "GroupOffset",
+    "HangingTransaction",
     "HealthFinding",
     "LagReport",
     "LogDirInfo",
@@ -242,6 +245,7 @@ __all__ = [
     "TopicUsageReport",
     "Traffic",
     "TrafficSample",
+    "TransactionInfo",
     "UserInfo",
     "__version__",
     "async_search",

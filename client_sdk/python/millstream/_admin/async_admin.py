@@ -13,6 +13,7 @@ from millstream._admin import quorum as _quorum
 from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
+from millstream._admin import transactions as _transactions
 from millstream._admin.monitoring_types import (
     BrokerUsage,
     ClusterHealth,
@@ -31,6 +32,7 @@ from millstream._admin.security_types import (
     TokenInfo,
     UserInfo,
 )
+from millstream._admin.transaction_types import HangingTransaction, TransactionInfo
 from millstream._admin.types import (
     BrokerInfo,
     ClusterDescription,
@@ -377,10 +379,68 @@ class AsyncAdmin:
         return await _offsets.delete_records(self._operation(), before)
 
     async def list_offsets(
-        self, positions: Mapping[TopicPartition, OffsetSpec]
+        self,
+        positions: Mapping[TopicPartition, OffsetSpec],
+        *,
+        isolation_level: str = "read_uncommitted",
     ) -> dict[TopicPartition, OffsetInfo]:
-        """Look up offsets. Raises UnknownTopicError or UnknownPartitionError."""
-        return await _offsets.list_offsets(self._operation(), positions)
+        """Look up offsets. Raises UnknownTopicError or UnknownPartitionError.
+
+        With "read_committed", the latest offset is the last stable offset, where the oldest open
+        transaction starts, and no lookup goes beyond it.
+        """
+        return await _offsets.list_offsets(self._operation(), positions, isolation_level)
+
+    async def list_transactions(
+        self,
+        states: Iterable[str] = (),
+        *,
+        producer_ids: Iterable[int] = (),
+        min_duration_ms: int | None = None,
+    ) -> list[TransactionInfo]:
+        """Return the transactional ids that match all filters, sorted by id.
+
+        ``states`` are those of ``TransactionInfo``, such as "ongoing". ``min_duration_ms`` selects
+        the unfinished transactions that began at least that long ago.
+        """
+        return await _transactions.list_transactions(
+            self._operation(), states, producer_ids, min_duration_ms
+        )
+
+    async def describe_transaction(self, transactional_id: str) -> TransactionInfo:
+        """Return the current or last transaction of an id. Raises UnknownTransactionalIdError."""
+        return await _transactions.describe_transaction(self._operation(), transactional_id)
+
+    async def abort_transaction(self, transactional_id: str) -> TransactionInfo:
+        """Abort the open transaction of an id, as its timeout would, and return it.
+
+        The producer's commit then fails with TransactionAbortedError. The call is not retried after
+        an indeterminate error. Raises UnknownTransactionalIdError, or InvalidTransactionStateError
+        if no transaction is open.
+        """
+        return await _transactions.abort_transaction(self._operation(), transactional_id)
+
+    async def list_hanging_transactions(
+        self, topics: Iterable[str] = ()
+    ) -> list[HangingTransaction]:
+        """Return the transactions that are open in a partition, but that no coordinator will end.
+
+        The default is all topics. The call fails if a partition has no leader, or if a coordinator
+        does not respond. Raises UnknownTopicError.
+        """
+        return await _transactions.list_hanging_transactions(self._operation(), topics)
+
+    async def abort_hanging_transaction(
+        self, topic: str, partition: int, start_offset: int
+    ) -> HangingTransaction:
+        """Abort the hanging transaction that starts at an offset of a partition, and return it.
+
+        The call is not retried after an indeterminate error. Raises InvalidTransactionStateError
+        if no open transaction starts there, or if a coordinator will still end it.
+        """
+        return await _transactions.abort_hanging_transaction(
+            self._operation(), topic, partition, start_offset
+        )
 
     async def wait_for_topics(
         self, names: Iterable[str], *, timeout: float | None = None

@@ -6,13 +6,17 @@ from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.types import OffsetInfo, OffsetSpec
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
-from millstream._errors import MillstreamError
+from millstream._errors import InvalidRequestError, MillstreamError
 from millstream._errors.status import from_reason
 from millstream.v1 import broker_service_pb2 as pb
 
 # How often, and at which interval, to retry while a partition briefly has no leader.
 _ATTEMPTS = 20
 _RETRY_MS = 100
+_ISOLATION_LEVELS = {
+    "read_committed": pb.ISOLATION_LEVEL_READ_COMMITTED,
+    "read_uncommitted": pb.ISOLATION_LEVEL_READ_UNCOMMITTED,
+}
 
 
 def _position(spec: OffsetSpec) -> pb.Position:
@@ -26,8 +30,14 @@ def _position(spec: OffsetSpec) -> pb.Position:
 async def list_offsets(
     operation: Operation,
     wanted: Mapping[TopicPartition, OffsetSpec],
+    isolation_level: str = "read_uncommitted",
 ) -> dict[TopicPartition, OffsetInfo]:
     """Look up offsets, and retry temporary failures."""
+    if isolation_level not in _ISOLATION_LEVELS:
+        raise InvalidRequestError(
+            f"the isolation level {isolation_level!r} is unknown: use "
+            f"{' or '.join(_ISOLATION_LEVELS)}"
+        )
     found: dict[TopicPartition, OffsetInfo] = {}
     missing = dict(wanted)
     for attempt in range(_ATTEMPTS):
@@ -41,7 +51,8 @@ async def list_offsets(
                 queries=[
                     pb.OffsetQuery(topic=topic, partition=number, position=_position(spec))
                     for (topic, number), spec in missing.items()
-                ]
+                ],
+                isolation_level=_ISOLATION_LEVELS[isolation_level],
             ),
         )
         failures: dict[TopicPartition, MillstreamError] = {}

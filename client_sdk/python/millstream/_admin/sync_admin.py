@@ -98,6 +98,12 @@ class Admin:
     list_offsets = blocking(AsyncAdmin.list_offsets)
     delete_records = blocking(AsyncAdmin.delete_records)
 
+    list_transactions = blocking(AsyncAdmin.list_transactions)
+    describe_transaction = blocking(AsyncAdmin.describe_transaction)
+    abort_transaction = blocking(AsyncAdmin.abort_transaction)
+    list_hanging_transactions = blocking(AsyncAdmin.list_hanging_transactions)
+    abort_hanging_transaction = blocking(AsyncAdmin.abort_hanging_transaction)
+
     describe_caller = blocking(AsyncAdmin.describe_caller)
     describe_permissions = blocking(AsyncAdmin.describe_permissions)
     alter_user = blocking(AsyncAdmin.alter_user)

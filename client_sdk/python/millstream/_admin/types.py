@@ -241,7 +241,7 @@ class OffsetSpec:
 
     @classmethod
     def latest(cls) -> "OffsetSpec":
-        """Select the high watermark, which is the offset after the last readable record."""
+        """Select the high watermark, or with "read_committed", the last stable offset."""
         return cls("latest")
 
     @classmethod
