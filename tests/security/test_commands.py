@@ -82,7 +82,7 @@ def test_a_revoked_token_fails_and_its_secret_is_never_repeated(run):
     """CVE-2019-12399: Kafka Connect returned secrets in a listing."""
     token = json.loads(run("token create ops --admin --description laptop --format json").out)
     secret = token["secret"]
-    assert len(token["addedAcls"]) == 3
+    assert len(token["addedAcls"]) == 4
     results = [
         run("token list ops --format yaml", token=secret),
         run(f"token revoke {secret[:-1]}"),
@@ -94,6 +94,22 @@ def test_a_revoked_token_fails_and_its_secret_is_never_repeated(run):
     assert "laptop" in results[0].out
     assert secret[-30:-1] not in str(results)
     assert run("whoami", token=secret).code != 0
+
+
+def test_acls_on_transactional_ids_are_granted_checked_listed_and_deleted(run):
+    created = run("token create billing --transactional-id 'billing-*'")
+    assert "allow User:billing WRITE on transactional id billing-*" in created.err
+    assert run("acl deny billing all --transactional-id billing-9").code == 0
+    checks = [run(f"acl check billing write --transactional-id billing-{n}") for n in (1, 9)]
+    assert [one.code for one in checks] == [0, 1]
+    assert "WRITE on transactional id billing-1 is allowed" in checks[0].out
+    denied = run("transaction describe other", token=created.out.strip())
+    assert "DESCRIBE on transactional id 'other'; transactions need WRITE" in denied.err
+    invalid = run("acl allow billing read --transactional-id t")
+    assert "read is not an operation on a transactional id" in invalid.err
+    assert run("acl delete --transactional-id billing-9 --yes").code == 0
+    listed = json.loads(run("acl list --transactional-id billing-9 --format json").out)
+    assert [one["resourceName"] for one in listed] == ["billing-"]
 
 
 def test_a_new_credential_warns_of_further_permissions(run):

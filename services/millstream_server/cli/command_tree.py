@@ -80,6 +80,16 @@ COMMANDS: Sequence[Command | Group] = (
         ("groups",),
     ),
     Group(
+        "transaction",
+        "List, describe and abort transactions.",
+        (
+            Command("list", "transaction:list_transactions", Access.READ, ("ls",)),
+            Command("describe", "transaction:describe", Access.READ, ("show",)),
+            Command("abort", "transaction:abort", Access.CONFIRM),
+        ),
+        ("transactions", "txn"),
+    ),
+    Group(
         "partition",
         "Elect partition leaders and reassign replicas.",
         (

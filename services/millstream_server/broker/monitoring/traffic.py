@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as pb
-from millstream_metadata.image import OFFSETS_TOPIC
+from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
 from millstream_server.broker.replicas.counters import TopicCounters
 
 _SAMPLE_MS = 5_000
@@ -39,7 +39,7 @@ class RecentTraffic:
         self._duration_ms = now_ms - intervals[0].start_ms
 
     def total(self) -> pb.Traffic:
-        """Return the rates of all topics except ``__consumer_offsets``."""
+        """Return the rates of all topics except the internal ones."""
         return _rates(_sum(one.total for one in self._intervals), self._duration_ms)
 
     def of_topic(self, counters: TopicCounters) -> pb.Traffic:
@@ -87,8 +87,8 @@ class TrafficHistory:
             for one, now in counts.items()
             if now != (before := self._sampled.get(one, _NOTHING))
         }
-        internal = self._topics.get(OFFSETS_TOPIC)
-        total = _sum(added for one, added in topics.items() if one is not internal)
+        internal = [self._topics.get(name) for name in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)]
+        total = _sum(added for one, added in topics.items() if one not in internal)
         return _Interval(self._sampled_ms, topics, total)
 
 

@@ -10,6 +10,9 @@ from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 if TYPE_CHECKING:
     from millstream import Admin, OffsetSpec
 
+# The isolation levels.
+COMMITTED, UNCOMMITTED = "read_committed", "read_uncommitted"
+
 
 def describe_cluster(admin: "Admin") -> dict[str, Any]:
     """Describe the cluster and its nodes."""
@@ -278,13 +281,14 @@ def delete_offsets(admin: "Admin", group: str, partition_ids: Iterable[Partition
 
 
 def log_bounds(
-    admin: "Admin", partition_ids: Sequence[PartitionId]
+    admin: "Admin", partition_ids: Sequence[PartitionId], isolation_level: str = UNCOMMITTED
 ) -> dict[PartitionId, tuple[int, int]]:
-    """Return the log start offset and the high watermark of each available partition."""
+    """Return the log start offset and the end of each available partition. The end is the high
+    watermark, or with ``COMMITTED``, the last stable offset."""
     from millstream import OffsetSpec
 
-    begins = _list_offsets(admin, partition_ids, OffsetSpec.earliest())
-    ends = _list_offsets(admin, partition_ids, OffsetSpec.latest())
+    begins = _list_offsets(admin, partition_ids, OffsetSpec.earliest(), isolation_level)
+    ends = _list_offsets(admin, partition_ids, OffsetSpec.latest(), isolation_level)
     out: dict[PartitionId, tuple[int, int]] = {}
     for partition_id in partition_ids:
         begin, end = begins.get(partition_id), ends.get(partition_id)
@@ -294,16 +298,19 @@ def log_bounds(
 
 
 def offsets_at(
-    admin: "Admin", partition_ids: Sequence[PartitionId], timestamp_ms: int
+    admin: "Admin",
+    partition_ids: Sequence[PartitionId],
+    timestamp_ms: int,
+    isolation_level: str = UNCOMMITTED,
 ) -> dict[PartitionId, int | None]:
     """Return the first offset at or after a time in each partition, or None if there is none."""
     from millstream import OffsetSpec
 
-    return _list_offsets(admin, partition_ids, OffsetSpec.at(timestamp_ms))
+    return _list_offsets(admin, partition_ids, OffsetSpec.at(timestamp_ms), isolation_level)
 
 
 def _list_offsets(
-    admin: "Admin", partition_ids: Sequence[PartitionId], spec: "OffsetSpec"
+    admin: "Admin", partition_ids: Sequence[PartitionId], spec: "OffsetSpec", isolation_level: str
 ) -> dict[PartitionId, int | None]:
     """Look up offsets, and omit the partitions whose lookup fails. Raises MillstreamError if all
     lookups fail."""
@@ -312,7 +319,7 @@ def _list_offsets(
     wanted = [TopicPartition(*partition_id) for partition_id in partition_ids]
     while wanted:
         try:
-            found = admin.list_offsets(dict.fromkeys(wanted, spec))
+            found = admin.list_offsets(dict.fromkeys(wanted, spec), isolation_level=isolation_level)
         except MillstreamError as error:
             failed = getattr(error, "failures", None) or {}
             left = [partition_id for partition_id in wanted if partition_id not in failed]
@@ -325,13 +332,16 @@ def _list_offsets(
 
 
 def resolve_positions(
-    admin: "Admin", partition_ids: Sequence[PartitionId], position: StartPosition
+    admin: "Admin",
+    partition_ids: Sequence[PartitionId],
+    position: StartPosition,
+    isolation_level: str = UNCOMMITTED,
 ) -> dict[PartitionId, int]:
     """Return the offset that a position denotes in each partition."""
-    bounds = log_bounds(admin, partition_ids)
+    bounds = log_bounds(admin, partition_ids, isolation_level)
     at_time: dict[PartitionId, int | None] = {}
     if position.kind == "time":
-        at_time = offsets_at(admin, partition_ids, position.number)
+        at_time = offsets_at(admin, partition_ids, position.number, isolation_level)
     return {
         partition_id: position.resolve(begin, end, at_time.get(partition_id))
         for partition_id, (begin, end) in bounds.items()

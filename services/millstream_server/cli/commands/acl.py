@@ -13,7 +13,12 @@ from millstream_server.cli.invocation.failures import (
     UsageError,
 )
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.names import complete_group, complete_topic, complete_user
+from millstream_server.cli.invocation.names import (
+    complete_group,
+    complete_topic,
+    complete_transactional_id,
+    complete_user,
+)
 from millstream_server.cli.security.acl_output import (
     acl_lines,
     resource_of,
@@ -72,6 +77,15 @@ _GROUPS = Annotated[
         autocompletion=complete_group,
     ),
 ]
+_TRANSACTIONAL_IDS = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--transactional-id",
+        metavar="ID",
+        help="A transactional ID, a prefix, or `'*'` for all transactional IDs.",
+        autocompletion=complete_transactional_id,
+    ),
+]
 _CLUSTER = Annotated[bool, typer.Option("--cluster", help="The cluster.")]
 _HOST = Annotated[
     str | None, typer.Option("--host", metavar="ADDRESS", help="The IP address of the client.")
@@ -84,18 +98,21 @@ def allow(
     operations: _OPERATIONS,
     topics: _TOPICS = None,
     groups: _GROUPS = None,
+    transactional_ids: _TRANSACTIONAL_IDS = None,
     cluster: _CLUSTER = False,
     host: _HOST = None,
 ) -> None:
-    """Allow a user operations on topics, groups or the cluster.
+    """Allow a user operations on topics, groups, transactional IDs or the cluster.
 
     The command adds an ACL for each operation and resource. Without `--host`, the ACLs apply to
     all addresses. For example:
 
         millstream acl allow alice read --topic 'logs.*' --group 'alice-*'
         millstream acl allow shipper write create --topic 'logs.*'
+        millstream acl allow billing write --transactional-id 'billing-*'
     """
-    _add(invocation, "ALLOW", user, operations, parse_resources(topics, groups, cluster), host)
+    resources = parse_resources(topics, groups, transactional_ids, cluster)
+    _add(invocation, "ALLOW", user, operations, resources, host)
 
 
 def deny(
@@ -104,6 +121,7 @@ def deny(
     operations: _OPERATIONS,
     topics: _TOPICS = None,
     groups: _GROUPS = None,
+    transactional_ids: _TRANSACTIONAL_IDS = None,
     cluster: _CLUSTER = False,
     host: _HOST = None,
 ) -> None:
@@ -114,7 +132,8 @@ def deny(
 
         millstream acl deny alice all --topic logs.payments
     """
-    _add(invocation, "DENY", user, operations, parse_resources(topics, groups, cluster), host)
+    resources = parse_resources(topics, groups, transactional_ids, cluster)
+    _add(invocation, "DENY", user, operations, resources, host)
 
 
 def delete(
@@ -123,6 +142,7 @@ def delete(
     operations: Annotated[list[str] | None, _OPERATION_ARGUMENT] = None,
     topics: _TOPICS = None,
     groups: _GROUPS = None,
+    transactional_ids: _TRANSACTIONAL_IDS = None,
     cluster: _CLUSTER = False,
     host: _HOST = None,
     permission: Annotated[
@@ -141,9 +161,9 @@ def delete(
     """
     from millstream import AclFilter
 
-    resources = parse_resources(topics, groups, cluster)
+    resources = parse_resources(topics, groups, transactional_ids, cluster)
     if user is None and not resources:
-        raise UsageError("name a user, or pass --topic, --group or --cluster")
+        raise UsageError("name a user, or pass --topic, --group, --transactional-id or --cluster")
     principal = None if user is None else parse_principal(user)
     names = parse_operations(operations or ())
     output = invocation.output
@@ -182,6 +202,7 @@ def list_acls(
     user: Annotated[str | None, _USER_ARGUMENT] = None,
     topics: _TOPICS = None,
     groups: _GROUPS = None,
+    transactional_ids: _TRANSACTIONAL_IDS = None,
     cluster: _CLUSTER = False,
 ) -> None:
     """List the ACLs.
@@ -189,7 +210,7 @@ def list_acls(
     With a user or a resource, the command lists the ACLs that apply to it, including those for all
     users and for matching prefixes.
     """
-    resources = parse_resources(topics, groups, cluster)
+    resources = parse_resources(topics, groups, transactional_ids, cluster)
     principal = None if user is None else parse_principal(user)
     with invocation.admin() as admin:
         found = [
@@ -233,6 +254,15 @@ def check(
             "--group", metavar="GROUP", help="A consumer group.", autocompletion=complete_group
         ),
     ] = None,
+    transactional_ids: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--transactional-id",
+            metavar="ID",
+            help="A transactional ID.",
+            autocompletion=complete_transactional_id,
+        ),
+    ] = None,
     cluster: _CLUSTER = False,
     host: _HOST = None,
 ) -> None:
@@ -246,7 +276,8 @@ def check(
     """
     from millstream import AclFilter
 
-    principal, resources = parse_principal(user), parse_resources(topics, groups, cluster)
+    principal = parse_principal(user)
+    resources = parse_resources(topics, groups, transactional_ids, cluster)
     name, *others = _applicable([operation], resources)
     if others or name == "ALL" or principal == EVERYONE or any(one.is_pattern for one in resources):
         raise UsageError(
@@ -318,7 +349,7 @@ def _applicable(operations: Sequence[str], resources: Sequence[Resource]) -> lis
     """Parse operations that must exist for all the resources. Raises UsageError."""
     names = parse_operations(operations)
     if not resources:
-        raise UsageError("name a resource with --topic, --group or --cluster")
+        raise UsageError("name a resource with --topic, --group, --transactional-id or --cluster")
     for name in names:
         for resource in resources:
             check_applies(name, resource)

@@ -1,7 +1,8 @@
 """``millstream consume``: reads records and writes them to stdout."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from itertools import chain
 from operator import itemgetter
 from time import monotonic
@@ -11,6 +12,7 @@ import typer
 
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.gateway import COMMITTED, UNCOMMITTED
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -38,6 +40,8 @@ _FETCH_BYTES = 4 * 1024 * 1024
 # How often positions are compared with the end offsets while records keep arriving.
 _POSITION_CHECK_S = 2.0
 _TIMESTAMP_MS_MAX = 1 << 63
+# If the last N offsets have fewer than N records, --last reads this many times as far back.
+_WIDENING = 4
 
 # Returns whether to print each record of a batch.
 _Filter = Callable[[RecordColumns], list[bool]]
@@ -116,6 +120,15 @@ def consume(
             help="Exit at the current end of the log, instead of waiting for new records.",
         ),
     ] = False,
+    isolation_level: Annotated[
+        str,
+        typer.Option(
+            "--isolation-level",
+            metavar="LEVEL",
+            help="`read_committed` (the default) skips aborted transactions, and ends at the start "
+            "of the oldest open one. `read_uncommitted` reads their records too.",
+        ),
+    ] = "",
     record_format: Annotated[
         str,
         typer.Option(
@@ -169,6 +182,8 @@ def consume(
         raise UsageError("--until cannot be combined with -g, --last or -e")
     if until_ms is not None and until_ms > now_ms():
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
+    if isolation_level:
+        invocation = _with_isolation_level(invocation, isolation_level)
     if invocation.dry_run:
         invocation = invocation.without_commits()
     writer = RecordWriter(invocation.output, form)
@@ -177,15 +192,19 @@ def consume(
     if last is not None:
         if group or offset or number:
             raise UsageError("--last cannot be combined with -g, -o or -n")
-        kept = _Newest(writer, last)
-        _read_assigned(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
-        writer.write(kept.batches())
+        _read_newest(invocation, topics, chosen, last, writer)
     elif group:
         _read_as_member(invocation, topics, expression, group, start, number, exit_at_end, writer)
     else:
         _read_assigned(
             invocation, topics, chosen, start, number, exit_at_end, writer, period, until_ms
         )
+
+
+def _with_isolation_level(invocation: Invocation, level: str) -> Invocation:
+    if level not in (COMMITTED, UNCOMMITTED):
+        raise UsageError(f"--isolation-level {level} is unknown: use {COMMITTED} or {UNCOMMITTED}")
+    return replace(invocation, properties={**invocation.properties, "isolation.level": level})
 
 
 def _time_ms(text: str) -> int | None:
@@ -198,17 +217,28 @@ def _expression(topics: list[str]) -> str:
 
 
 class _Newest:
-    """Keeps all records that are read, for ``--last``."""
+    """Keeps the last records of each partition, for ``--last``."""
 
     def __init__(self, writer: RecordWriter, count: int) -> None:
         self.format = writer.format
         self._count = count
         self._logs: dict[PartitionId, list[tuple[Any, ...]]] = {}
 
+    def has_enough(self, partition_id: PartitionId) -> bool:
+        """Return True if earlier records of a partition cannot be among the newest."""
+        return len(self._logs.get(partition_id, ())) >= self._count
+
+    def forget(self, partition_ids: Iterable[PartitionId]) -> None:
+        """Drop the records of partitions that will be read again."""
+        for partition_id in partition_ids:
+            self._logs.pop(partition_id, None)
+
     def write(self, batches: list[RecordColumns]) -> None:
         """Keep records."""
         for batch in batches:
-            self._logs.setdefault((batch.topic, batch.partition), []).extend(batch.rows())
+            log = self._logs.setdefault((batch.topic, batch.partition), [])
+            log.extend(batch.rows())
+            del log[: -self._count]
 
     def batches(self) -> list[RecordColumns]:
         """Return the newest records, oldest first."""
@@ -235,6 +265,32 @@ def _before(ends: Mapping[PartitionId, int]) -> _Filter:
     return select
 
 
+def _read_newest(
+    invocation: Invocation,
+    topics: list[str],
+    chosen: list[int] | None,
+    count: int,
+    writer: RecordWriter,
+) -> None:
+    """Print the newest records. Transaction markers, aborted records and compaction leave offsets
+    without a record, so a partition may have to be read from further back."""
+    with invocation.admin() as admin:
+        partition_ids = _partition_ids(admin, topics, chosen)
+        bounds = _readable_bounds(invocation, admin, partition_ids)
+    kept, distance = _Newest(writer, count), count
+    while partition_ids:
+        starts = {one: max(begin, end - distance) for one, (begin, end) in bounds.items()}
+        kept.forget(starts)
+        _read_from(invocation, partition_ids, starts, _ends(bounds), 0, True, kept)
+        bounds = {
+            one: (begin, end)
+            for one, (begin, end) in bounds.items()
+            if starts[one] > begin and not kept.has_enough(one)
+        }
+        partition_ids, distance = list(bounds), distance * _WIDENING
+    writer.write(kept.batches())
+
+
 def _read_assigned(
     invocation: Invocation,
     topics: list[str],
@@ -242,40 +298,81 @@ def _read_assigned(
     start: StartPosition,
     number: int,
     exit_at_end: bool,
-    writer: _Sink,
-    period: range | None = None,
-    until_ms: int | None = None,
+    writer: RecordWriter,
+    period: range | None,
+    until_ms: int | None,
 ) -> None:
-    from millstream import TopicPartition
-
     if start.kind == "stored":
         raise UsageError("-o stored requires a group: pass -g too")
     wanted = None if period is None else _within(period)
+    level = invocation.consumer_config({}).isolation_level
     with invocation.admin() as admin:
-        partition_ids = [
-            (topic["name"], partition["partition"])
-            for topic in gateway.select_topics(admin, topics)
-            for partition in topic["partitions"]
-            if chosen is None or partition["partition"] in chosen
-        ]
-        if not partition_ids:
-            raise CommandError(f"{', '.join(topics)} has none of these partitions")
-        starts = gateway.resolve_positions(admin, partition_ids, start)
-        ends = {
-            partition_id: end
-            for partition_id, (_, end) in gateway.log_bounds(admin, partition_ids).items()
-        }
+        partition_ids = _partition_ids(admin, topics, chosen)
+        starts = gateway.resolve_positions(admin, partition_ids, start, level)
+        ends = _ends(_readable_bounds(invocation, admin, partition_ids))
         _note_starts_beyond_end(invocation, starts, ends)
         if until_ms is not None and period is not None:
             # Timestamps are not ordered, so any later record can belong to the period.
             exit_at_end = True
         elif until_ms is not None:
-            later = gateway.offsets_at(admin, partition_ids, until_ms)
+            later = gateway.offsets_at(admin, partition_ids, until_ms, level)
             ends = {
                 partition_id: _or(later.get(partition_id), end)
                 for partition_id, end in ends.items()
             }
             wanted, exit_at_end = _before(ends), True
+    _read_from(invocation, partition_ids, starts, ends, number, exit_at_end, writer, wanted)
+
+
+def _partition_ids(admin: Any, topics: list[str], chosen: list[int] | None) -> list[PartitionId]:
+    partition_ids = [
+        (topic["name"], partition["partition"])
+        for topic in gateway.select_topics(admin, topics)
+        for partition in topic["partitions"]
+        if chosen is None or partition["partition"] in chosen
+    ]
+    if not partition_ids:
+        raise CommandError(f"{', '.join(topics)} has none of these partitions")
+    return partition_ids
+
+
+def _readable_bounds(
+    invocation: Invocation, admin: Any, partition_ids: Sequence[PartitionId]
+) -> dict[PartitionId, tuple[int, int]]:
+    """Return the bounds for the consumer's isolation level, and print a note if a transaction holds
+    back records."""
+    bounds = gateway.log_bounds(admin, partition_ids)
+    if invocation.consumer_config({}).isolation_level == UNCOMMITTED:
+        return bounds
+    # In this order, records that arrive between the two lookups do not count as held back.
+    stable = gateway.log_bounds(admin, partition_ids, COMMITTED)
+    held = [one for one, (_, end) in stable.items() if one in bounds and end < bounds[one][1]]
+    if held:
+        (topic, partition), others = held[0], len(held) - 1
+        more = f", and in {others} other partition{'s' * (others != 1)}" if others else ""
+        invocation.output.note(
+            f"an open transaction holds back the records from offset {stable[held[0]][1]} of "
+            f"{topic}:{partition}{more}; see `millstream transaction list`"
+        )
+    return stable
+
+
+def _ends(bounds: Mapping[PartitionId, tuple[int, int]]) -> dict[PartitionId, int]:
+    return {partition_id: end for partition_id, (_, end) in bounds.items()}
+
+
+def _read_from(
+    invocation: Invocation,
+    partition_ids: Sequence[PartitionId],
+    starts: Mapping[PartitionId, int],
+    ends: Mapping[PartitionId, int],
+    number: int,
+    exit_at_end: bool,
+    writer: _Sink,
+    wanted: _Filter | None = None,
+) -> None:
+    from millstream import TopicPartition
+
     progress = EndOfLog(ends if exit_at_end else None, starts)
     config = {
         "auto.offset.reset": "none",
@@ -308,8 +405,7 @@ def _note_starts_beyond_end(
     starts: Mapping[tuple[str, int], int],
     ends: Mapping[tuple[str, int], int],
 ) -> None:
-    """Print a note for each start offset beyond the high watermark, where nothing can be read
-    yet."""
+    """Print a note for each start offset beyond the end, where nothing can be read yet."""
     for (topic, partition), start in starts.items():
         end = ends.get((topic, partition), start)
         if start > end:
@@ -341,20 +437,15 @@ def _read_as_member(
         )
     config = {"group.id": group, "auto.offset.reset": resets[start.kind]}
     with invocation.admin() as admin:
-        partition_ids = [
-            (topic["name"], partition["partition"])
-            for topic in gateway.select_topics(admin, topics)
-            for partition in topic["partitions"]
-        ]
+        partition_ids = _partition_ids(admin, topics, None)
         committed = gateway.committed_offsets(admin, group)
-        bounds = gateway.log_bounds(admin, partition_ids)
+        bounds = _readable_bounds(invocation, admin, partition_ids)
     starts = {
         partition_id: committed[partition_id]["offset"] if partition_id in committed else begin
         for partition_id, (begin, end) in bounds.items()
         if partition_id in committed or start.kind != "end"
     }
-    ends = {partition_id: end for partition_id, (_, end) in bounds.items()}
-    progress = EndOfLog(ends if exit_at_end else None, starts)
+    progress = EndOfLog(_ends(bounds) if exit_at_end else None, starts)
     with invocation.consumer(config) as consumer:
         if invocation.dry_run:
             # Joining would rebalance the group and take partitions from its members.
@@ -401,7 +492,7 @@ def _read_all(
             arrived_s = monotonic()
             progress.moved_to({(one.topic, one.partition): one.offsets[-1] + 1 for one in batches})
         if not batches or monotonic() - checked_s > _POSITION_CHECK_S:
-            # Positions also advance over offsets that compaction or retention has removed.
+            # Positions also advance over markers, aborted records and removed records.
             progress.moved_to(_positions(consumer, progress.unfinished))
             checked_s = monotonic()
         waits = not batches and progress.unfinished

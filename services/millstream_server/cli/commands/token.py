@@ -54,6 +54,7 @@ def create(
     read: grants.READ = None,
     write: grants.WRITE = None,
     group: grants.GROUP = None,
+    transactional_id: grants.TRANSACTIONAL_ID = None,
     is_admin: grants.ADMIN = False,
 ) -> None:
     """Create an API token, and print its secret.
@@ -68,7 +69,7 @@ def create(
 
     check_name(user)
     lifetime_ms = None if expires == "never" else parse_lifetime_ms(expires)
-    grant = grants.Grant(user, read, write, group, is_admin)
+    grant = grants.Grant(user, read, write, group, transactional_id, is_admin)
     output = invocation.output
     destination = NewSecret(output, save_to)
     with invocation.admin() as admin:

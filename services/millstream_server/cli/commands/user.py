@@ -46,6 +46,7 @@ def create(
     read: grants.READ = None,
     write: grants.WRITE = None,
     group: grants.GROUP = None,
+    transactional_id: grants.TRANSACTIONAL_ID = None,
     is_admin: grants.ADMIN = False,
 ) -> None:
     """Create a user with a password.
@@ -61,7 +62,7 @@ def create(
         raise UsageError(
             f"{name!r} cannot log in with a password: the name must not be 'token' or contain ':'"
         )
-    grant = grants.Grant(name, read, write, group, is_admin)
+    grant = grants.Grant(name, read, write, group, transactional_id, is_admin)
     destination = _destination(invocation, generate, save_to)
     with invocation.admin() as admin:
         if name in {user.name for user in admin.list_users()}:

@@ -30,6 +30,7 @@ _ADVICE = {
     "TOPIC_ALREADY_EXISTS": "use it, choose another name, or pass --if-not-exists",
     "UNKNOWN_GROUP": "`millstream group list` shows the groups",
     "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
+    "UNKNOWN_TRANSACTIONAL_ID": "`millstream transaction list --all` shows the transactional IDs",
     "INVALID_CONFIG": "`millstream topic describe-config` lists the settings of a topic, and "
     "docs/configuration.md those of clients",
     "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",

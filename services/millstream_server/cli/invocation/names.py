@@ -1,4 +1,4 @@
-"""Shell completion for the names of topics, groups, users and tokens, from the cluster."""
+"""Shell completion for the names of topics, groups, transactional IDs, users and tokens."""
 
 import os
 from collections.abc import Callable
@@ -17,6 +17,13 @@ def complete_topic(ctx: typer.Context, incomplete: str) -> list[str]:
 def complete_group(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the group IDs that start with ``incomplete``."""
     return _names(ctx, incomplete, lambda admin: [group.group_id for group in admin.list_groups()])
+
+
+def complete_transactional_id(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the transactional IDs that start with ``incomplete``."""
+    return _names(
+        ctx, incomplete, lambda admin: [one.transactional_id for one in admin.list_transactions()]
+    )
 
 
 def complete_user(ctx: typer.Context, incomplete: str) -> list[str]:

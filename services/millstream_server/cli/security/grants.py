@@ -1,4 +1,4 @@
-"""The options that give permissions to a new user or token: --read, --write, --group, --admin."""
+"""The options that give permissions to a new user or token, such as --read and --write."""
 
 import shlex
 from collections.abc import Sequence
@@ -7,7 +7,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.names import complete_group, complete_topic
+from millstream_server.cli.invocation.names import (
+    complete_group,
+    complete_topic,
+    complete_transactional_id,
+)
 from millstream_server.cli.security import acl_output
 from millstream_server.cli.security.resources import (
     EVERYONE,
@@ -50,11 +54,22 @@ GROUP = Annotated[
         rich_help_panel=_SECTION,
     ),
 ]
+TRANSACTIONAL_ID = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--transactional-id",
+        metavar="ID",
+        help="Allow transactions with a transactional ID or a prefix.",
+        autocompletion=complete_transactional_id,
+        rich_help_panel=_SECTION,
+    ),
+]
 ADMIN = Annotated[
     bool,
     typer.Option(
         "--admin",
-        help="Allow all operations on the cluster, all topics and all groups.",
+        help="Allow all operations on the cluster, and on all topics, groups and transactional "
+        "IDs.",
         rich_help_panel=_SECTION,
     ),
 ]
@@ -69,6 +84,7 @@ class Grant:
         read: Sequence[str] | None,
         write: Sequence[str] | None,
         groups: Sequence[str] | None,
+        transactional_ids: Sequence[str] | None,
         is_admin: bool,
     ) -> None:
         """Raises UsageError for an invalid pattern."""
@@ -76,11 +92,14 @@ class Grant:
 
         self._user = user
         self._principal = USER_PREFIX + user
-        pairs = [("READ", one) for one in parse_resources(read, groups, cluster=False)]
+        pairs = [("READ", one) for one in parse_resources(read, groups, None, cluster=False)]
         for text in write or ():
             pairs += ((one, parse_resource("TOPIC", text)) for one in ("WRITE", "CREATE"))
+        pairs += (
+            ("WRITE", parse_resource("TRANSACTIONAL_ID", one)) for one in transactional_ids or ()
+        )
         if is_admin:
-            pairs += (("ALL", one) for one in parse_resources(["*"], ["*"], cluster=True))
+            pairs += (("ALL", one) for one in parse_resources(["*"], ["*"], ["*"], cluster=True))
         self._acls = [Acl(self._principal, name, *one) for name, one in dict.fromkeys(pairs)]
         #: The ACLs that ``apply`` added, or would add in a dry run.
         self.added: list[Acl] = []

@@ -14,6 +14,7 @@ _CONFIGS = ("DESCRIBE_CONFIGS", "ALTER_CONFIGS")
 _OPERATIONS_BY_TYPE = {
     "TOPIC": ("READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", *_CONFIGS, "ALL"),
     "GROUP": ("READ", "DELETE", "DESCRIBE", "ALL"),
+    "TRANSACTIONAL_ID": ("WRITE", "DESCRIBE", "ALL"),
     "CLUSTER": ("CREATE", "ALTER", "DESCRIBE", *_CONFIGS, "IDEMPOTENT_WRITE", "ALL"),
 }
 OPERATIONS = sorted({"CLUSTER_ACTION"}.union(*_OPERATIONS_BY_TYPE.values()))
@@ -37,7 +38,7 @@ class Resource(NamedTuple):
     @property
     def likely_mistake(self) -> str:
         """A warning if the name looks like Kafka's prefix or like a regular expression."""
-        kind, name, is_prefix = self.type.lower(), self.name, self.pattern_type == "PREFIXED"
+        kind, name, is_prefix = _noun(self.type), self.name, self.pattern_type == "PREFIXED"
         if is_prefix and name.endswith(".") and (name == "." or name[:-1].endswith(_SEPARATORS)):
             return (
                 f"{name + '*'!r} is not a regular expression, and matches only the {kind}s that "
@@ -66,7 +67,7 @@ class Resource(NamedTuple):
     def __str__(self) -> str:
         if self.type == "CLUSTER":
             return "cluster"
-        return f"{self.type.lower()} {self.name}{'*' if self.pattern_type == 'PREFIXED' else ''}"
+        return f"{_noun(self.type)} {self.name}{'*' if self.pattern_type == 'PREFIXED' else ''}"
 
 
 CLUSTER = Resource("CLUSTER", "kafka-cluster")
@@ -78,7 +79,7 @@ def parse_resource(kind: str, text: str) -> Resource:
         return Resource(kind, text)
     name = text.removesuffix("*")
     if not name:
-        raise UsageError(f"the {kind.lower()} name is empty")
+        raise UsageError(f"the {_noun(kind)} name is empty")
     if "*" in name:
         raise UsageError(
             f"{text!r}: an ACL matches a name or a prefix, so * can only be at the end, as in "
@@ -93,12 +94,16 @@ def parse_resource(kind: str, text: str) -> Resource:
 
 
 def parse_resources(
-    topics: Sequence[str] | None, groups: Sequence[str] | None, cluster: bool
+    topics: Sequence[str] | None,
+    groups: Sequence[str] | None,
+    transactional_ids: Sequence[str] | None,
+    cluster: bool,
 ) -> list[Resource]:
-    """Parse the values of --topic, --group and --cluster. Raises UsageError."""
+    """Parse the values of --topic, --group, --transactional-id and --cluster. Raises UsageError."""
     return [
         *(parse_resource("TOPIC", one) for one in topics or ()),
         *(parse_resource("GROUP", one) for one in groups or ()),
+        *(parse_resource("TRANSACTIONAL_ID", one) for one in transactional_ids or ()),
         *([CLUSTER] if cluster else []),
     ]
 
@@ -129,9 +134,13 @@ def check_applies(operation: str, resource: Resource) -> None:
     known = _OPERATIONS_BY_TYPE[resource.type]
     if operation not in known:
         raise UsageError(
-            f"{spelled([operation])} is not an operation on a {resource.type.lower()}: use "
+            f"{spelled([operation])} is not an operation on a {_noun(resource.type)}: use "
             f"{spelled(known)}"
         )
+
+
+def _noun(kind: str) -> str:
+    return kind.lower().replace("_", " ")
 
 
 def spelled(operations: Iterable[str]) -> str:

@@ -111,6 +111,16 @@ def _zone(name: str) -> tzinfo | None:
         raise ValueError(f"{name} is not a time zone") from None
 
 
+def format_duration(duration_ms: int) -> str:
+    """A duration in its two largest units, such as ``1h30m``, or in milliseconds below a second."""
+    units = [unit for unit in "dhms" if _MS[unit] <= duration_ms][:2]
+    text, left = "", duration_ms
+    for unit in units:
+        count, left = divmod(left, _MS[unit])
+        text += f"{count}{unit}" if count else ""
+    return text or f"{duration_ms}ms"
+
+
 def format_timestamp(timestamp_ms: int) -> str:
     """A point in time as ISO 8601 in UTC with milliseconds."""
     try:

@@ -32,7 +32,7 @@ _ACL_TYPES: Mapping[ResourceType, int] = {
 _DESCRIBE_HINTS: Mapping[ResourceType, str] = {
     ResourceType.TOPIC: "; producing needs WRITE and consuming needs READ, which include DESCRIBE",
     ResourceType.GROUP: "; consuming in a group needs READ, which includes DESCRIBE",
-    ResourceType.TRANSACTIONAL_ID: "; a transactional producer needs WRITE, which includes DESCRIBE",
+    ResourceType.TRANSACTIONAL_ID: "; transactions need WRITE, which includes DESCRIBE",
 }
 # The limits on the decisions that one call remembers.
 _DECISIONS_MAX = 20_000

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 from millstream_server.runtime.text.time_formats import (
+    format_duration,
     format_timestamp,
     parse_duration_ms,
     parse_timestamp_ms,
@@ -91,3 +92,11 @@ def test_moments_are_written_in_utc():
 def test_local_times_are_those_of_this_computer():
     moment = datetime.fromtimestamp(NOW / 1000, UTC).astimezone().replace(tzinfo=None)
     assert parse_timestamp_ms(f"{moment} local", NOW) == NOW
+
+
+@pytest.mark.parametrize(
+    ("duration_ms", "text"),
+    [(0, "0ms"), (999, "999ms"), (1_999, "1s"), (60_000, "1m"), (5_430_000, "1h30m")],
+)
+def test_a_duration_is_shown_in_its_two_largest_units(duration_ms: int, text: str) -> None:
+    assert format_duration(duration_ms) == text
