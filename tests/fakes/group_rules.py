@@ -61,6 +61,11 @@ def contents(state: ShardState) -> dict[str, Any]:
             group.targets,
             group.currents,
             group.committed_offsets,
+            {
+                one: group.pending_offsets.of_partition(one)
+                for one in group.pending_offsets.partitions
+            },
+            len(group.pending_offsets),
             group.instances,
             group.owners,
             group.unreconciled,

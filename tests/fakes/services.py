@@ -20,6 +20,7 @@ from millstream_server.broker.servicer import (
 from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
 from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
+from millstream_server.coordinator.serving.transaction_commits import PENDING_OFFSETS_SERVICE
 from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
@@ -37,6 +38,7 @@ PUBLIC_SERVICES = (
 INTERNAL_SERVICES = (
     CONTROLLER_SERVICE,
     PARTITION_SEARCH_SERVICE,
+    PENDING_OFFSETS_SERVICE,
     RAFT_SERVICE,
     REPLICATION_SERVICE,
     TRANSACTION_COORDINATOR_SERVICE,

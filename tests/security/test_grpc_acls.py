@@ -41,6 +41,10 @@ CASES = {
     "Session": ({"join": {**GROUP, "topics": ["a"], "assignor": "?"}}, [("READ", G), ("READ", A)]),
     "FetchOffsets": ({**GROUP, **PARTITIONS}, [("DESCRIBE", G), ("DESCRIBE", A)]),
     "CommitOffsets": ({**GROUP, **OFFSETS}, [("READ", G), ("READ", A)]),
+    "CommitTransactionOffsets": (
+        {**GROUP, **OFFSETS, **TRANSACTION},
+        [("WRITE", T), ("READ", G), ("READ", A)],
+    ),
     "ResetOffsets": ({**GROUP, **OFFSETS}, [("READ", G), ("READ", A)]),
     "DeleteOffsets": ({**GROUP, **PARTITIONS}, [("DELETE", G), ("READ", A)]),
     "ListGroups": ({}, []),

@@ -63,6 +63,12 @@ SAMPLES = {
     "leave_group": (G, "READ group:g"),
     "consumer_group_heartbeat": (G, "READ group:g"),
     "offset_commit": (G | {"topics": [A]}, "READ group:g", "READ topic:a"),
+    "txn_offset_commit": (
+        G | {"transactional_id": "t", "topics": [A]},
+        "READ group:g",
+        "READ topic:a",
+        "WRITE transactional_id:t",
+    ),
     "offset_fetch": (G | {"topics": [A], "groups": [G]}, "DESCRIBE group:g", "DESCRIBE topic:a"),
     "offset_delete": (G | {"topics": [A]}, "DELETE group:g", "READ topic:a"),
     "describe_groups": ({"groups": ["g"]}, "DESCRIBE group:g"),

@@ -36,6 +36,7 @@ from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
+    TRANSACTIONAL_ID,
     Access,
     Operation,
     Resource,
@@ -369,6 +370,11 @@ def _fetched_resources(request: pb.FetchOffsetsRequest) -> list[Resource]:
     return [*one_group(request), *(_topics_of(request.partitions) or [ANY_TOPIC])]
 
 
+def _transaction_resources(request: pb.CommitTransactionOffsetsRequest) -> list[Resource]:
+    transactional_id = Resource(TRANSACTIONAL_ID, request.transactional_id, Operation.WRITE)
+    return [transactional_id, *one_group(request), *_topics_of(request.offsets)]
+
+
 def _reset_resources(request: pb.ResetOffsetsRequest) -> list[Resource]:
     named = [*topics(request.topics), *_topics_of(request.offsets)]
     return [*one_group(request), *(named or [ANY_TOPIC])]
@@ -410,6 +416,7 @@ GROUP_SERVICE = Service(
         Operation.READ,
         lambda request: one_group(request) + _topics_of(request.offsets),
     ),
+    _unary("CommitTransactionOffsets", Operation.READ, _transaction_resources),
     _unary(
         "ResetOffsets",
         Operation.READ,

@@ -7,6 +7,7 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_server.cluster.metadata_plane import NodePlane, Unsubscribe
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -15,6 +16,10 @@ from millstream_server.coordinator.serving.calls import CoordinatorCalls
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_lag import GroupLags
 from millstream_server.coordinator.serving.group_shards import GROUPS, GroupShards
+from millstream_server.coordinator.serving.transaction_commits import (
+    PENDING_OFFSETS_SERVICE,
+    TransactionCommits,
+)
 from millstream_server.coordinator.serving.truncated_logs import TruncatedLogs
 from millstream_server.coordinator.shards.log_client import BrokerChannels, BrokerShardLogs
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
@@ -67,10 +72,6 @@ class CoordinatorApp:
         self._lags = GroupLags(
             identity.node_id, cluster, self.shards, self._end_offsets, config.lag_interval_ms
         )
-        # Called by ``GroupFront``.
-        self.calls = CoordinatorCalls(
-            self.shards, self.admission, self._end_offsets, self._lags, config
-        )
         self.transactions = TransactionCoordinator(
             config.transactions,
             config.shards,
@@ -81,12 +82,24 @@ class CoordinatorApp:
             metrics=metrics,
             dial=dial,
         )
+        self._coordinators = TransactionCoordinators(cluster, dial, self.transactions.calls)
+        self.transaction_commits = TransactionCommits(self.shards, self._coordinators.join)
+        # Called by ``GroupFront``.
+        self.calls = CoordinatorCalls(
+            self.shards,
+            self.admission,
+            self._end_offsets,
+            self._lags,
+            self.transaction_commits,
+            config,
+        )
         self._unsubscribe: list[Unsubscribe] = []
         self._tasks: list[asyncio.Task[None]] = []
 
     def register(self, table: CallTable) -> None:
         """Add the services that other nodes call to a table of calls."""
         table.add(TRANSACTION_COORDINATOR_SERVICE, self.transactions.calls)
+        table.add(PENDING_OFFSETS_SERVICE, self.transaction_commits)
 
     async def start(self) -> None:
         """Follow the image and take over the shards that are leased to this node."""
@@ -125,6 +138,7 @@ class CoordinatorApp:
             self._unsubscribe = []
         await self.shards.close()
         await self.transactions.close()
+        await self._coordinators.close()
         self._metrics.detach()
         await self._end_offsets.close()
         await self._logs.close()

@@ -55,6 +55,7 @@ NEWEST_VERSIONS = {
     "sasl_authenticate": 2,
     "sasl_handshake": 1,
     "sync_group": 5,
+    "txn_offset_commit": 4,
 }
 KEYS = {name: key for key, name in api_key_map.items()}
 # Kinds of fields of fixed width, with their format for ``struct``.

@@ -24,47 +24,55 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'millstream_server/v1/group_record.proto\x12\x14millstream_server.v1\"\xaa\x03\n\x0eGroupRecordKey\x12/\n\x05group\x18\x01 \x01(\x0b\x32\x1e.millstream_server.v1.GroupKeyH\x00\x12\x31\n\x06member\x18\x02 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12<\n\x11target_assignment\x18\x03 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12=\n\x12\x63urrent_assignment\x18\x04 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12\x35\n\x08position\x18\x05 \x01(\x0b\x32!.millstream_server.v1.PositionKeyH\x00\x12\x39\n\x0e\x63lassic_member\x18\x06 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12=\n\x12\x63lassic_assignment\x18\x07 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x42\x06\n\x04kind\"\x1c\n\x08GroupKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\"0\n\tMemberKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x11\n\tmember_id\x18\x02 \x01(\t\"D\n\x0bPositionKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"\xf2\x01\n\x12GroupMetadataValue\x12\x13\n\x0bgroup_epoch\x18\x01 \x01(\r\x12\x14\n\x0ctarget_epoch\x18\x02 \x01(\r\x12\x10\n\x08\x61ssignor\x18\x03 \x01(\t\x12\x1a\n\x12topics_fingerprint\x18\x04 \x01(\x06\x12\x16\n\x0e\x65mpty_since_ms\x18\x05 \x01(\x03\x12\x36\n\x0cknown_topics\x18\x06 \x03(\x0b\x32 .millstream_server.v1.KnownTopic\x12\x33\n\x07\x63lassic\x18\x07 \x01(\x0b\x32\".millstream_server.v1.ClassicGroup\"k\n\x0c\x43lassicGroup\x12\x15\n\rprotocol_type\x18\x01 \x01(\t\x12\x31\n\x05phase\x18\x02 \x01(\x0e\x32\".millstream_server.v1.ClassicPhase\x12\x11\n\tleader_id\x18\x03 \x01(\t\"\x8b\x01\n\x12\x43lassicMemberValue\x12;\n\x08metadata\x18\x01 \x01(\x0b\x32).millstream_server.v1.MemberMetadataValue\x12\x38\n\tprotocols\x18\x02 \x03(\x0b\x32%.millstream_server.v1.ClassicProtocol\"1\n\x0f\x43lassicProtocol\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08metadata\x18\x02 \x01(\x0c\",\n\x16\x43lassicAssignmentValue\x12\x12\n\nassignment\x18\x01 \x01(\x0c\"7\n\nKnownTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x17\n\x0fpartition_count\x18\x02 \x01(\r\"\xee\x01\n\x13MemberMetadataValue\x12\x13\n\x0binstance_id\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\x13\n\x0b\x63lient_host\x18\x03 \x01(\t\x12\x0c\n\x04rack\x18\x04 \x01(\t\x12\x0e\n\x06topics\x18\x05 \x03(\t\x12\x15\n\rtopic_pattern\x18\x06 \x01(\t\x12\x10\n\x08\x61ssignor\x18\x07 \x01(\t\x12\x1a\n\x12session_timeout_ms\x18\x08 \x01(\r\x12\x1c\n\x14rebalance_timeout_ms\x18\t \x01(\r\x12\x19\n\x11re2_topic_pattern\x18\n \x01(\t\"4\n\x0cPartitionSet\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x12\n\npartitions\x18\x02 \x03(\r\"O\n\x15TargetAssignmentValue\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\"\xc0\x01\n\x16\x43urrentAssignmentValue\x12\x14\n\x0cmember_epoch\x18\x01 \x01(\r\x12\x16\n\x0eprevious_epoch\x18\x02 \x01(\r\x12\x34\n\x08\x61ssigned\x18\x03 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\x12\x34\n\x08revoking\x18\x04 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\x12\x0c\n\x04\x61way\x18\x05 \x01(\x08\"\xe1\x01\n\x16\x43ommittedPositionValue\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x19\n\x0cleader_epoch\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x08metadata\x18\x03 \x01(\t\x12\x1b\n\x13\x63ommit_timestamp_ms\x18\x04 \x01(\x03\x12\x12\n\ngeneration\x18\x05 \x01(\r\x12/\n\x06ranges\x18\x06 \x03(\x0b\x32\x1f.millstream_server.v1.DoneRange\x12\x17\n\x0fnegative_offset\x18\x07 \x01(\x12\x42\x0f\n\r_leader_epoch\"\'\n\tDoneRange\x12\r\n\x05\x62\x65gin\x18\x01 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x02 \x01(\x04\"7\n\x0fShardFenceValue\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x13\n\x0bshard_epoch\x18\x02 \x01(\r*c\n\x0c\x43lassicPhase\x12\x1d\n\x19\x43LASSIC_PHASE_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43LASSIC_PHASE_JOINING\x10\x01\x12\x19\n\x15\x43LASSIC_PHASE_SYNCING\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'millstream_server/v1/group_record.proto\x12\x14millstream_server.v1\"\xec\x03\n\x0eGroupRecordKey\x12/\n\x05group\x18\x01 \x01(\x0b\x32\x1e.millstream_server.v1.GroupKeyH\x00\x12\x31\n\x06member\x18\x02 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12<\n\x11target_assignment\x18\x03 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12=\n\x12\x63urrent_assignment\x18\x04 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12\x35\n\x08position\x18\x05 \x01(\x0b\x32!.millstream_server.v1.PositionKeyH\x00\x12\x39\n\x0e\x63lassic_member\x18\x06 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12=\n\x12\x63lassic_assignment\x18\x07 \x01(\x0b\x32\x1f.millstream_server.v1.MemberKeyH\x00\x12@\n\x0epending_offset\x18\x08 \x01(\x0b\x32&.millstream_server.v1.PendingOffsetKeyH\x00\x42\x06\n\x04kind\"\x1c\n\x08GroupKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\"0\n\tMemberKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x11\n\tmember_id\x18\x02 \x01(\t\"D\n\x0bPositionKey\x12\x10\n\x08group_id\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"\\\n\x10PendingOffsetKey\x12\x33\n\x08position\x18\x01 \x01(\x0b\x32!.millstream_server.v1.PositionKey\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x04\"\xf2\x01\n\x12GroupMetadataValue\x12\x13\n\x0bgroup_epoch\x18\x01 \x01(\r\x12\x14\n\x0ctarget_epoch\x18\x02 \x01(\r\x12\x10\n\x08\x61ssignor\x18\x03 \x01(\t\x12\x1a\n\x12topics_fingerprint\x18\x04 \x01(\x06\x12\x16\n\x0e\x65mpty_since_ms\x18\x05 \x01(\x03\x12\x36\n\x0cknown_topics\x18\x06 \x03(\x0b\x32 .millstream_server.v1.KnownTopic\x12\x33\n\x07\x63lassic\x18\x07 \x01(\x0b\x32\".millstream_server.v1.ClassicGroup\"k\n\x0c\x43lassicGroup\x12\x15\n\rprotocol_type\x18\x01 \x01(\t\x12\x31\n\x05phase\x18\x02 \x01(\x0e\x32\".millstream_server.v1.ClassicPhase\x12\x11\n\tleader_id\x18\x03 \x01(\t\"\x8b\x01\n\x12\x43lassicMemberValue\x12;\n\x08metadata\x18\x01 \x01(\x0b\x32).millstream_server.v1.MemberMetadataValue\x12\x38\n\tprotocols\x18\x02 \x03(\x0b\x32%.millstream_server.v1.ClassicProtocol\"1\n\x0f\x43lassicProtocol\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08metadata\x18\x02 \x01(\x0c\",\n\x16\x43lassicAssignmentValue\x12\x12\n\nassignment\x18\x01 \x01(\x0c\"7\n\nKnownTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x17\n\x0fpartition_count\x18\x02 \x01(\r\"\xee\x01\n\x13MemberMetadataValue\x12\x13\n\x0binstance_id\x18\x01 \x01(\t\x12\x11\n\tclient_id\x18\x02 \x01(\t\x12\x13\n\x0b\x63lient_host\x18\x03 \x01(\t\x12\x0c\n\x04rack\x18\x04 \x01(\t\x12\x0e\n\x06topics\x18\x05 \x03(\t\x12\x15\n\rtopic_pattern\x18\x06 \x01(\t\x12\x10\n\x08\x61ssignor\x18\x07 \x01(\t\x12\x1a\n\x12session_timeout_ms\x18\x08 \x01(\r\x12\x1c\n\x14rebalance_timeout_ms\x18\t \x01(\r\x12\x19\n\x11re2_topic_pattern\x18\n \x01(\t\"4\n\x0cPartitionSet\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x12\n\npartitions\x18\x02 \x03(\r\"O\n\x15TargetAssignmentValue\x12\x36\n\npartitions\x18\x01 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\"\x81\x02\n\x16\x43urrentAssignmentValue\x12\x14\n\x0cmember_epoch\x18\x01 \x01(\r\x12\x16\n\x0eprevious_epoch\x18\x02 \x01(\r\x12\x34\n\x08\x61ssigned\x18\x03 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\x12\x34\n\x08revoking\x18\x04 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\x12\x0c\n\x04\x61way\x18\x05 \x01(\x08\x12?\n\x10received_earlier\x18\x06 \x03(\x0b\x32%.millstream_server.v1.EpochPartitions\"_\n\x0f\x45pochPartitions\x12\x14\n\x0cmember_epoch\x18\x01 \x01(\r\x12\x36\n\npartitions\x18\x02 \x03(\x0b\x32\".millstream_server.v1.PartitionSet\"\xe1\x01\n\x16\x43ommittedPositionValue\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x19\n\x0cleader_epoch\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x10\n\x08metadata\x18\x03 \x01(\t\x12\x1b\n\x13\x63ommit_timestamp_ms\x18\x04 \x01(\x03\x12\x12\n\ngeneration\x18\x05 \x01(\r\x12/\n\x06ranges\x18\x06 \x03(\x0b\x32\x1f.millstream_server.v1.DoneRange\x12\x17\n\x0fnegative_offset\x18\x07 \x01(\x12\x42\x0f\n\r_leader_epoch\"\xb3\x01\n\x12PendingOffsetValue\x12\x1a\n\x12transaction_number\x18\x01 \x01(\x04\x12\x10\n\x08sequence\x18\x02 \x01(\x04\x12/\n\x04rule\x18\x03 \x01(\x0e\x32!.millstream_server.v1.PendingRule\x12>\n\x08position\x18\x04 \x01(\x0b\x32,.millstream_server.v1.CommittedPositionValue\"\'\n\tDoneRange\x12\r\n\x05\x62\x65gin\x18\x01 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x02 \x01(\x04\"7\n\x0fShardFenceValue\x12\x0f\n\x07node_id\x18\x01 \x01(\r\x12\x13\n\x0bshard_epoch\x18\x02 \x01(\r*c\n\x0c\x43lassicPhase\x12\x1d\n\x19\x43LASSIC_PHASE_UNSPECIFIED\x10\x00\x12\x19\n\x15\x43LASSIC_PHASE_JOINING\x10\x01\x12\x19\n\x15\x43LASSIC_PHASE_SYNCING\x10\x02*a\n\x0bPendingRule\x12\x1c\n\x18PENDING_RULE_UNSPECIFIED\x10\x00\x12\x18\n\x14PENDING_RULE_REPLACE\x10\x01\x12\x1a\n\x16PENDING_RULE_OVERWRITE\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream_protocol.v1.group_record_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_CLASSICPHASE']._serialized_start=2191
-  _globals['_CLASSICPHASE']._serialized_end=2290
+  _globals['_CLASSICPHASE']._serialized_start=2695
+  _globals['_CLASSICPHASE']._serialized_end=2794
+  _globals['_PENDINGRULE']._serialized_start=2796
+  _globals['_PENDINGRULE']._serialized_end=2893
   _globals['_GROUPRECORDKEY']._serialized_start=66
-  _globals['_GROUPRECORDKEY']._serialized_end=492
-  _globals['_GROUPKEY']._serialized_start=494
-  _globals['_GROUPKEY']._serialized_end=522
-  _globals['_MEMBERKEY']._serialized_start=524
-  _globals['_MEMBERKEY']._serialized_end=572
-  _globals['_POSITIONKEY']._serialized_start=574
-  _globals['_POSITIONKEY']._serialized_end=642
-  _globals['_GROUPMETADATAVALUE']._serialized_start=645
-  _globals['_GROUPMETADATAVALUE']._serialized_end=887
-  _globals['_CLASSICGROUP']._serialized_start=889
-  _globals['_CLASSICGROUP']._serialized_end=996
-  _globals['_CLASSICMEMBERVALUE']._serialized_start=999
-  _globals['_CLASSICMEMBERVALUE']._serialized_end=1138
-  _globals['_CLASSICPROTOCOL']._serialized_start=1140
-  _globals['_CLASSICPROTOCOL']._serialized_end=1189
-  _globals['_CLASSICASSIGNMENTVALUE']._serialized_start=1191
-  _globals['_CLASSICASSIGNMENTVALUE']._serialized_end=1235
-  _globals['_KNOWNTOPIC']._serialized_start=1237
-  _globals['_KNOWNTOPIC']._serialized_end=1292
-  _globals['_MEMBERMETADATAVALUE']._serialized_start=1295
-  _globals['_MEMBERMETADATAVALUE']._serialized_end=1533
-  _globals['_PARTITIONSET']._serialized_start=1535
-  _globals['_PARTITIONSET']._serialized_end=1587
-  _globals['_TARGETASSIGNMENTVALUE']._serialized_start=1589
-  _globals['_TARGETASSIGNMENTVALUE']._serialized_end=1668
-  _globals['_CURRENTASSIGNMENTVALUE']._serialized_start=1671
-  _globals['_CURRENTASSIGNMENTVALUE']._serialized_end=1863
-  _globals['_COMMITTEDPOSITIONVALUE']._serialized_start=1866
-  _globals['_COMMITTEDPOSITIONVALUE']._serialized_end=2091
-  _globals['_DONERANGE']._serialized_start=2093
-  _globals['_DONERANGE']._serialized_end=2132
-  _globals['_SHARDFENCEVALUE']._serialized_start=2134
-  _globals['_SHARDFENCEVALUE']._serialized_end=2189
+  _globals['_GROUPRECORDKEY']._serialized_end=558
+  _globals['_GROUPKEY']._serialized_start=560
+  _globals['_GROUPKEY']._serialized_end=588
+  _globals['_MEMBERKEY']._serialized_start=590
+  _globals['_MEMBERKEY']._serialized_end=638
+  _globals['_POSITIONKEY']._serialized_start=640
+  _globals['_POSITIONKEY']._serialized_end=708
+  _globals['_PENDINGOFFSETKEY']._serialized_start=710
+  _globals['_PENDINGOFFSETKEY']._serialized_end=802
+  _globals['_GROUPMETADATAVALUE']._serialized_start=805
+  _globals['_GROUPMETADATAVALUE']._serialized_end=1047
+  _globals['_CLASSICGROUP']._serialized_start=1049
+  _globals['_CLASSICGROUP']._serialized_end=1156
+  _globals['_CLASSICMEMBERVALUE']._serialized_start=1159
+  _globals['_CLASSICMEMBERVALUE']._serialized_end=1298
+  _globals['_CLASSICPROTOCOL']._serialized_start=1300
+  _globals['_CLASSICPROTOCOL']._serialized_end=1349
+  _globals['_CLASSICASSIGNMENTVALUE']._serialized_start=1351
+  _globals['_CLASSICASSIGNMENTVALUE']._serialized_end=1395
+  _globals['_KNOWNTOPIC']._serialized_start=1397
+  _globals['_KNOWNTOPIC']._serialized_end=1452
+  _globals['_MEMBERMETADATAVALUE']._serialized_start=1455
+  _globals['_MEMBERMETADATAVALUE']._serialized_end=1693
+  _globals['_PARTITIONSET']._serialized_start=1695
+  _globals['_PARTITIONSET']._serialized_end=1747
+  _globals['_TARGETASSIGNMENTVALUE']._serialized_start=1749
+  _globals['_TARGETASSIGNMENTVALUE']._serialized_end=1828
+  _globals['_CURRENTASSIGNMENTVALUE']._serialized_start=1831
+  _globals['_CURRENTASSIGNMENTVALUE']._serialized_end=2088
+  _globals['_EPOCHPARTITIONS']._serialized_start=2090
+  _globals['_EPOCHPARTITIONS']._serialized_end=2185
+  _globals['_COMMITTEDPOSITIONVALUE']._serialized_start=2188
+  _globals['_COMMITTEDPOSITIONVALUE']._serialized_end=2413
+  _globals['_PENDINGOFFSETVALUE']._serialized_start=2416
+  _globals['_PENDINGOFFSETVALUE']._serialized_end=2595
+  _globals['_DONERANGE']._serialized_start=2597
+  _globals['_DONERANGE']._serialized_end=2636
+  _globals['_SHARDFENCEVALUE']._serialized_start=2638
+  _globals['_SHARDFENCEVALUE']._serialized_end=2693
 # @@protoc_insertion_point(module_scope)

@@ -48,6 +48,30 @@ CLASSIC_PHASE_SYNCING: ClassicPhase.ValueType  # 2
 """The generation has started, and the group leader must send the assignments."""
 Global___ClassicPhase: _TypeAlias = ClassicPhase  # noqa: Y015
 
+class _PendingRule:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PendingRuleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PendingRule.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    PENDING_RULE_UNSPECIFIED: _PendingRule.ValueType  # 0
+    """The committed offset advances to it, and never goes back."""
+    PENDING_RULE_REPLACE: _PendingRule.ValueType  # 1
+    """It replaces a committed offset that is beyond the log end offset. This does not count as a reset."""
+    PENDING_RULE_OVERWRITE: _PendingRule.ValueType  # 2
+    """It overwrites the committed offset, like Kafka's OffsetCommit."""
+
+class PendingRule(_PendingRule, metaclass=_PendingRuleEnumTypeWrapper):
+    """How a pending offset changes the committed offset when its transaction commits."""
+
+PENDING_RULE_UNSPECIFIED: PendingRule.ValueType  # 0
+"""The committed offset advances to it, and never goes back."""
+PENDING_RULE_REPLACE: PendingRule.ValueType  # 1
+"""It replaces a committed offset that is beyond the log end offset. This does not count as a reset."""
+PENDING_RULE_OVERWRITE: PendingRule.ValueType  # 2
+"""It overwrites the committed offset, like Kafka's OffsetCommit."""
+Global___PendingRule: _TypeAlias = PendingRule  # noqa: Y015
+
 @_typing.final
 class GroupRecordKey(_message.Message):
     """Identifies the subject of a record. It is serialised deterministically, because compaction compares keys as bytes."""
@@ -61,6 +85,7 @@ class GroupRecordKey(_message.Message):
     POSITION_FIELD_NUMBER: _builtins.int
     CLASSIC_MEMBER_FIELD_NUMBER: _builtins.int
     CLASSIC_ASSIGNMENT_FIELD_NUMBER: _builtins.int
+    PENDING_OFFSET_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def group(self) -> Global___GroupKey:
         """A group; its value is a `GroupMetadataValue`."""
@@ -89,6 +114,10 @@ class GroupRecordKey(_message.Message):
     def classic_assignment(self) -> Global___MemberKey:
         """A member's assignment in a classic group; its value is a `ClassicAssignmentValue`."""
 
+    @_builtins.property
+    def pending_offset(self) -> Global___PendingOffsetKey:
+        """An offset in a transaction whose outcome has not arrived yet; its value is a `PendingOffsetValue`."""
+
     def __init__(
         self,
         *,
@@ -99,12 +128,13 @@ class GroupRecordKey(_message.Message):
         position: Global___PositionKey | None = ...,
         classic_member: Global___MemberKey | None = ...,
         classic_assignment: Global___MemberKey | None = ...,
+        pending_offset: Global___PendingOffsetKey | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "pending_offset", b"pending_offset", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "pending_offset", b"pending_offset", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["group", "member", "target_assignment", "current_assignment", "position", "classic_member", "classic_assignment"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["group", "member", "target_assignment", "current_assignment", "position", "classic_member", "classic_assignment", "pending_offset"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -187,6 +217,34 @@ class PositionKey(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PositionKey: _TypeAlias = PositionKey  # noqa: Y015
+
+@_typing.final
+class PendingOffsetKey(_message.Message):
+    """Identifies the offset that a producer's transaction holds for a group's partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POSITION_FIELD_NUMBER: _builtins.int
+    PRODUCER_ID_FIELD_NUMBER: _builtins.int
+    producer_id: _builtins.int
+    """Producer id of the transaction."""
+    @_builtins.property
+    def position(self) -> Global___PositionKey:
+        """The group and the partition."""
+
+    def __init__(
+        self,
+        *,
+        position: Global___PositionKey | None = ...,
+        producer_id: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["position", b"position", "producer_id", b"producer_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PendingOffsetKey: _TypeAlias = PendingOffsetKey  # noqa: Y015
 
 @_typing.final
 class GroupMetadataValue(_message.Message):
@@ -503,6 +561,7 @@ class CurrentAssignmentValue(_message.Message):
     ASSIGNED_FIELD_NUMBER: _builtins.int
     REVOKING_FIELD_NUMBER: _builtins.int
     AWAY_FIELD_NUMBER: _builtins.int
+    RECEIVED_EARLIER_FIELD_NUMBER: _builtins.int
     member_epoch: _builtins.int
     """Epoch of the member."""
     previous_epoch: _builtins.int
@@ -517,6 +576,12 @@ class CurrentAssignmentValue(_message.Message):
     def revoking(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionSet]:
         """The partitions that are being revoked and that the member may still be using, by topic id."""
 
+    @_builtins.property
+    def received_earlier(self) -> _containers.RepeatedCompositeFieldContainer[Global___EpochPartitions]:
+        """The partitions that the member received before `member_epoch`, by ascending epoch. A version that does not know this field
+        drops it, and all partitions then count as received in `member_epoch`.
+        """
+
     def __init__(
         self,
         *,
@@ -525,14 +590,43 @@ class CurrentAssignmentValue(_message.Message):
         assigned: _abc.Iterable[Global___PartitionSet] | None = ...,
         revoking: _abc.Iterable[Global___PartitionSet] | None = ...,
         away: _builtins.bool = ...,
+        received_earlier: _abc.Iterable[Global___EpochPartitions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assigned", b"assigned", "away", b"away", "member_epoch", b"member_epoch", "previous_epoch", b"previous_epoch", "revoking", b"revoking"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assigned", b"assigned", "away", b"away", "member_epoch", b"member_epoch", "previous_epoch", b"previous_epoch", "received_earlier", b"received_earlier", "revoking", b"revoking"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CurrentAssignmentValue: _TypeAlias = CurrentAssignmentValue  # noqa: Y015
+
+@_typing.final
+class EpochPartitions(_message.Message):
+    """The partitions that a member received in one epoch, and has owned ever since."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MEMBER_EPOCH_FIELD_NUMBER: _builtins.int
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    member_epoch: _builtins.int
+    """The member epoch."""
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionSet]:
+        """The partitions, by topic id."""
+
+    def __init__(
+        self,
+        *,
+        member_epoch: _builtins.int = ...,
+        partitions: _abc.Iterable[Global___PartitionSet] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["member_epoch", b"member_epoch", "partitions", b"partitions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EpochPartitions: _TypeAlias = EpochPartitions  # noqa: Y015
 
 @_typing.final
 class CommittedPositionValue(_message.Message):
@@ -585,6 +679,42 @@ class CommittedPositionValue(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__leader_epoch) -> _WhichOneofReturnType__leader_epoch | None: ...
 
 Global___CommittedPositionValue: _TypeAlias = CommittedPositionValue  # noqa: Y015
+
+@_typing.final
+class PendingOffsetValue(_message.Message):
+    """An offset that is committed if its transaction commits."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TRANSACTION_NUMBER_FIELD_NUMBER: _builtins.int
+    SEQUENCE_FIELD_NUMBER: _builtins.int
+    RULE_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
+    transaction_number: _builtins.int
+    """The transaction's `TransactionOutcome.number`."""
+    sequence: _builtins.int
+    """Orders the pending offsets that several producers hold for one partition. The newest has the highest value."""
+    rule: Global___PendingRule.ValueType
+    """How the offset is applied."""
+    @_builtins.property
+    def position(self) -> Global___CommittedPositionValue:
+        """The offset."""
+
+    def __init__(
+        self,
+        *,
+        transaction_number: _builtins.int = ...,
+        sequence: _builtins.int = ...,
+        rule: Global___PendingRule.ValueType = ...,
+        position: Global___CommittedPositionValue | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["position", b"position", "rule", b"rule", "sequence", b"sequence", "transaction_number", b"transaction_number"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PendingOffsetValue: _TypeAlias = PendingOffsetValue  # noqa: Y015
 
 @_typing.final
 class DoneRange(_message.Message):

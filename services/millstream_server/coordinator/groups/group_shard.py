@@ -20,6 +20,7 @@ from millstream_server.coordinator.groups.handlers.membership import Membership
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
+from millstream_server.coordinator.groups.handlers.transaction_offsets import TransactionOffsets
 from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
@@ -57,7 +58,7 @@ class GroupShard:
         current_topics: Callable[[], TopicIndex],
     ) -> None:
         self._current_topics = current_topics
-        self._config = config
+        self.config = config
         self.state = ShardState()
         self.sessions = Sessions()
         self._rebalancer = Rebalancer(self.sessions, observer, config)
@@ -74,6 +75,7 @@ class GroupShard:
             self.state, self._classic_rebalancer, config, new_member_id
         )
         self.offsets = OffsetRequests(self.state, self.membership, self._rebalancer, config)
+        self.transactions = TransactionOffsets(self.state, self.classic, self.offsets)
         self.groups = GroupRequests(self.state, self._rebalancer)
         self.kafka = KafkaRequests(
             self.state,
@@ -81,6 +83,7 @@ class GroupShard:
             classic=self.classic,
             polling=self.polling,
             offsets=self.offsets,
+            transactions=self.transactions,
             groups=self.groups,
         )
         self.kafka_descriptions = KafkaDescriptions(self.groups, self._rebalancer)
@@ -167,7 +170,7 @@ class GroupShard:
         return self.sessions.timers.next_due_ms()
 
     def _expect_expiry(self, now: Moment) -> None:
-        self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self._config.expiry_interval_ms)
+        self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self.config.expiry_interval_ms)
 
     def _rebalance_where_topics_changed(
         self, created: frozenset[bytes], former: TopicIndex, changes: Changes, now: Moment

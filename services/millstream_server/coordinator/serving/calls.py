@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.cluster.group_front import group_page
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
@@ -21,9 +22,10 @@ from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving import hiding, messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_lag import GroupLags
-from millstream_server.coordinator.serving.group_shards import GroupShards
+from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
 from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
+from millstream_server.coordinator.serving.transaction_commits import TransactionCommits
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.rpc.access import CLUSTER, GROUP, TOPIC, Access, Operation
 from millstream_server.runtime.rpc.access import topics as topic_resources
@@ -40,15 +42,18 @@ class CoordinatorCalls:
         admission: Admission,
         end_offsets: EndOffsets,
         lags: GroupLags,
+        transactions: TransactionCommits,
         config: CoordinatorConfig,
     ) -> None:
         self._shards = shards
         self._admission = admission
         self._end_offsets = end_offsets
+        self._transactions = transactions
         self._config = config
         self._unary: Mapping[str, Callable[[Any, Access], Awaitable[Message]]] = {
             "FetchOffsets": self._fetch_offsets,
             "CommitOffsets": self._commit_offsets,
+            "CommitTransactionOffsets": self._commit_transaction_offsets,
             "ResetOffsets": self._reset_offsets,
             "DeleteOffsets": self._delete_offsets,
             "ListGroups": self._list_groups,
@@ -93,9 +98,15 @@ class CoordinatorCalls:
         shard = self._shards.of_group(request.group_id)
         await self._shards.catch_up(messages.named_in_partitions(request.partitions))
         topics = self._shards.topics
-        wanted = sorted(messages.partitions_of(request.partitions, topics))
+        named = sorted(messages.partitions_of(request.partitions, topics))
+        wanted = named if request.partitions else None
+        await shard.await_outcomes(request.group_id, wanted)
         found = await fetch_offsets(
-            shard, self._end_offsets, request.group_id, wanted if request.partitions else None
+            shard,
+            self._end_offsets,
+            request.group_id,
+            wanted,
+            lambda partition: request.require_stable and access.permits(TOPIC, partition[0]),
         )
         response = pb.FetchOffsetsResponse(
             offsets=[messages.committed_offset(*entry, topics) for entry in found]
@@ -109,6 +120,37 @@ class CoordinatorCalls:
         return pb.CommitOffsetsResponse(
             results=await self._change_offsets(request.group_id, request.offsets, reset=False)
         )
+
+    async def _commit_transaction_offsets(
+        self, request: pb.CommitTransactionOffsetsRequest, access: Access
+    ) -> pb.CommitTransactionOffsetsResponse:
+        group_id = request.group_id
+        shard, commits = await self._commits(group_id, request.offsets)
+        valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
+        bounds = await prepare_commits(shard, self._end_offsets, group_id, valid)
+        outcomes = await self._transactions.commit(
+            JoinTransactionRequest(
+                transactional_id=request.transactional_id,
+                producer=request.producer,
+                group_id=group_id,
+            ),
+            lambda joined, core, now: core.transactions.commit(
+                joined, request.member_id, request.member_epoch, valid, bounds, now
+            ),
+        )
+        return pb.CommitTransactionOffsetsResponse(
+            results=messages.commit_results(request.offsets, commits, outcomes)
+        )
+
+    async def _commits(
+        self, group_id: str, entries: Sequence[pb.OffsetCommit]
+    ) -> tuple[GroupRuntime, list[OffsetCommit | ServiceError]]:
+        """Check the limits of a request, and return its shard and its converted offsets."""
+        self._admission.check_group_id(group_id)
+        self._admission.check_offset_count(len(entries))
+        shard = self._shards.of_group(group_id)
+        await self._shards.catch_up(messages.named_in_commits(entries))
+        return shard, [messages.offset_commit(entry, self._shards.topics) for entry in entries]
 
     async def _reset_offsets(
         self, request: pb.ResetOffsetsRequest, access: Access
@@ -181,11 +223,7 @@ class CoordinatorCalls:
         reset: bool,
         preview: bool = False,
     ) -> list[pb.OffsetCommitResult]:
-        self._admission.check_group_id(group_id)
-        self._admission.check_offset_count(len(entries))
-        shard = self._shards.of_group(group_id)
-        await self._shards.catch_up(messages.named_in_commits(entries))
-        commits = [messages.offset_commit(entry, self._shards.topics) for entry in entries]
+        shard, commits = await self._commits(group_id, entries)
         valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
         if reset:
             bounds = await self._end_offsets.bounds_for(valid)

@@ -126,8 +126,9 @@ class EndOffsets:
         self, partitions: Sequence[Partition], position: pb.Position
     ) -> Mapping[Partition, int]:
         """Return the offset of ``position`` in each partition. If no record is as new as a
-        requested time, this is the end offset. Raises ServiceError if the lookup fails for any
-        partition."""
+        requested time, this is the end offset. No lookup goes beyond the last stable offset, so a
+        group never skips the records of an open transaction. Raises ServiceError if the lookup
+        fails for any partition."""
         queries = [
             pb.OffsetQuery(topic_id=topic_id, partition=number, position=wanted)
             for topic_id, number in partitions
@@ -139,7 +140,10 @@ class EndOffsets:
             _, channel = self._channels.leader(self._image(), *partitions[0])
             stub = pb_grpc.BrokerServiceStub(channel)
             for first in range(0, len(queries), _QUERIES_PER_CALL):
-                request = pb.ListOffsetsRequest(queries=queries[first : first + _QUERIES_PER_CALL])
+                request = pb.ListOffsetsRequest(
+                    queries=queries[first : first + _QUERIES_PER_CALL],
+                    isolation_level=pb.ISOLATION_LEVEL_READ_COMMITTED,
+                )
                 timeout_s = self._config.shards.write_timeout_ms / 1000
                 answers += (await stub.ListOffsets(request, timeout=timeout_s)).answers
         except LogUnavailable as error:
@@ -238,7 +242,8 @@ class EndOffsets:
     async def _list_offsets(
         self, stub: "pb_grpc.BrokerServiceAsyncStub", partitions: list[Partition]
     ) -> list[Partition]:
-        request = pb.ListOffsetsRequest()
+        # A read_uncommitted consumer may commit any offset up to the high watermark.
+        request = pb.ListOffsetsRequest(isolation_level=pb.ISOLATION_LEVEL_READ_UNCOMMITTED)
         for topic_id, number in partitions:
             for position in (pb.Position(latest=True), pb.Position(earliest=True)):
                 request.queries.add(topic_id=topic_id, partition=number, position=position)

@@ -1,6 +1,8 @@
 """Runs consumer groups on the shard runtime, with the member streams and topics that they need."""
 
+import asyncio
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, Protocol
 
@@ -15,6 +17,7 @@ from millstream_server.coordinator.groups.handlers.group_requests import GroupSu
 from millstream_server.coordinator.groups.state.changes import AssignmentPush, Result
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.groups.state.record_codec import GROUP_CODEC
+from millstream_server.coordinator.groups.state.records import Partition, PendingOffsetRecord
 from millstream_server.coordinator.groups.state.topics import TopicIndex, index_of
 from millstream_server.coordinator.shards.config import ShardConfig, ShardEvents, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
@@ -58,8 +61,38 @@ class GroupRuntime(ShardRuntime[GroupShard]):
         """The open member streams, by stream number."""
         return {}
 
+    @cached_property
+    def _awaiting_outcomes(self) -> dict[asyncio.Event, str]:
+        """The group id of each request that waits in ``await_outcomes``."""
+        return {}
+
+    async def await_outcomes(self, group_id: str, wanted: Collection[Partition] | None) -> None:
+        """Wait a limited time for the outcomes of the offsets that are now pending in these
+        partitions, or in any partition of the group for None."""
+        group = self.core.state.group(group_id)
+        if group is None or not group.pending_offsets:
+            return
+        pending, changed = group.pending_offsets, asyncio.Event()
+        awaited = pending.transactions(wanted)
+        self._awaiting_outcomes[changed] = group_id
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self.core.config.pending_offsets_wait_ms / 1000):
+                    while changed in self._awaiting_outcomes and any(map(pending.has, awaited)):
+                        await changed.wait()
+                        changed.clear()
+        finally:
+            self._awaiting_outcomes.pop(changed, None)
+
     def _on_stored(self, result: ShardResult[Any, Any]) -> None:
         assert isinstance(result, Result)
+        if self._awaiting_outcomes:
+            groups = {
+                one.group_id for one in result.records if isinstance(one, PendingOffsetRecord)
+            }
+            for changed, group_id in self._awaiting_outcomes.items():
+                if group_id in groups:
+                    changed.set()
         for push in result.pushes:
             stream = self.streams.get(push.stream)
             if stream is None:
@@ -70,6 +103,8 @@ class GroupRuntime(ShardRuntime[GroupShard]):
                 stream.push(push.message)
 
     def _on_stopped_serving(self) -> None:
+        while self._awaiting_outcomes:
+            self._awaiting_outcomes.popitem()[0].set()
         streams = list(self.streams.values())
         self.streams.clear()
         message = f"shard {self.lease.shard} is not served by this node"

@@ -5,12 +5,15 @@ commits only move forward. An offset beyond the end of the log, such as one that
 another cluster, would therefore block all commits until the log has grown past it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.offset_requests import Bounds, CommittedOffsets
+from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.records import (
     EARLIEST_OFFSET,
@@ -19,17 +22,29 @@ from millstream_server.coordinator.groups.state.records import (
 )
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupRuntime
+from millstream_server.coordinator.shards.state_machine import Moment
 
 
 async def fetch_offsets(
-    shard: GroupRuntime, end_offsets: EndOffsets, group_id: str, wanted: Sequence[Partition] | None
+    shard: GroupRuntime,
+    end_offsets: EndOffsets,
+    group_id: str,
+    wanted: Sequence[Partition] | None,
+    must_be_stable: Callable[[Partition], bool],
 ) -> CommittedOffsets:
     """Return the offsets at which to start reading these partitions, or all committed offsets of
-    the group if ``wanted`` is None. Raises ServiceError."""
-    stored = await shard.call(
-        lambda core, _: core.offsets.fetch_with_added(group_id, wanted, provisional=True)
-    )
-    found = dict(stored)
+    the group if ``wanted`` is None. Raises ServiceError, such as UNSTABLE_OFFSET_COMMIT if a
+    partition that must be stable has a pending offset."""
+
+    def fetch(core: GroupShard, now: Moment) -> Result[CommittedOffsets]:
+        if any(map(must_be_stable, core.transactions.unstable(group_id, wanted))):
+            raise ServiceError(
+                Reason.UNSTABLE_OFFSET_COMMIT,
+                f"an open transaction has offsets of group {group_id!r}; retry after it has ended",
+            )
+        return core.offsets.fetch_with_added(group_id, wanted, provisional=True)
+
+    found = dict(await shard.call(fetch))
     if wanted is not None:
         # Check now whether an offset is beyond the end of its log, because the log may have grown
         # past it by the time of the consumer's first commit.

@@ -20,8 +20,9 @@ from millstream_server.kafka.protocol.messages import (
     offset_commit,
     offset_delete,
     offset_fetch,
+    txn_offset_commit,
 )
-from millstream_server.runtime.rpc.access import GROUP
+from millstream_server.runtime.rpc.access import GROUP, TOPIC
 
 _FIRST_VERSION_WITH_KEYS = 4
 _FIRST_VERSION_WITH_GROUPS = 8
@@ -44,6 +45,10 @@ _KEYS = _groups(
 _committed = partitioned(
     offset_commit.OffsetCommitResponseTopic, offset_commit.OffsetCommitResponsePartition
 )
+_committed_in_transaction = partitioned(
+    txn_offset_commit.TxnOffsetCommitResponseTopic,
+    txn_offset_commit.TxnOffsetCommitResponsePartition,
+)
 _deleted = partitioned(
     offset_delete.OffsetDeleteResponseTopic, offset_delete.OffsetDeleteResponsePartition
 )
@@ -62,6 +67,16 @@ def commits(request: offset_commit.OffsetCommitRequest, screening: Screening) ->
         topics = [_committed(one, denial) for one in request.topics]
         return offset_commit.OffsetCommitResponse(topics=topics)
     return entries("topics", "topics", _committed)(request, screening)
+
+
+def transaction_commits(
+    request: txn_offset_commit.TxnOffsetCommitRequest, screening: Screening
+) -> Any:
+    """TxnOffsetCommit reports a denied transactional id or group in every partition."""
+    if any(kind is not TOPIC for kind, _ in screening.denied):
+        topics = [_committed_in_transaction(one, screening.first) for one in request.topics]
+        return txn_offset_commit.TxnOffsetCommitResponse(topics=topics)
+    return entries("topics", "topics", _committed_in_transaction)(request, screening)
 
 
 def deleted_offsets(request: offset_delete.OffsetDeleteRequest, screening: Screening) -> Any:

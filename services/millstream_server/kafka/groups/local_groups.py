@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.cluster.coordinators import retry_while
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
@@ -20,7 +21,9 @@ from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
+from millstream_server.coordinator.groups.handlers.kafka_requests import TopicPartition
 from millstream_server.coordinator.serving.group_shards import GroupRuntime
+from millstream_server.coordinator.serving.transaction_commits import CommitHandler
 from millstream_server.coordinator.shards.state_machine import Handler
 from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.protocol.route import Call
@@ -65,6 +68,36 @@ class LocalGroups:
         return await retry_while(
             lambda: self._shard(group_id).call(handler, essential=essential), _WAIT_S
         )
+
+    async def call_in_transaction(
+        self, join: JoinTransactionRequest, handler: CommitHandler[T]
+    ) -> T:
+        """Like ``call``, for a handler that adds offsets to the transaction that ``join`` names."""
+        self.admission.check_group_id(join.group_id)
+
+        async def attempt() -> T:
+            self._shard(join.group_id)
+            return await self._own_coordinator().transaction_commits.commit(join, handler)
+
+        return await retry_while(attempt, _WAIT_S)
+
+    async def call_after_outcomes(
+        self,
+        group_id: str,
+        partitions: Iterable[TopicPartition] | None,
+        handler: Handler[GroupShard, T],
+    ) -> T:
+        """Like ``call``, but first wait briefly for the outcomes of the offsets that are pending in
+        these partitions, or in any partition for None."""
+        self.admission.check_group_id(group_id, allow_empty=True)
+
+        async def attempt() -> T:
+            shard = self._shard(group_id)
+            wanted = None if partitions is None else shard.core.kafka.existing(partitions).values()
+            await shard.await_outcomes(group_id, wanted)
+            return await shard.call(handler)
+
+        return await retry_while(attempt, _WAIT_S)
 
     async def hold(
         self, group_id: str, handler_for: Callable[[int], Handler[GroupShard, Any]]

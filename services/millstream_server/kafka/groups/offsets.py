@@ -1,16 +1,19 @@
-"""Translates OffsetCommit, OffsetFetch and OffsetDelete."""
+"""Translates OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream.v1.transaction_service_pb2 import ProducerEpoch
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import Sender
 from millstream_server.coordinator.groups.handlers.kafka_requests import (
     OffsetAndMetadata,
+    PartitionErrors,
     TopicPartition,
 )
 from millstream_server.coordinator.groups.state.changes import Result
@@ -18,11 +21,18 @@ from millstream_server.coordinator.groups.state.records import CommittedOffset
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
-from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
+from millstream_server.kafka.protocol.messages import (
+    offset_commit,
+    offset_delete,
+    offset_fetch,
+    txn_offset_commit,
+)
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import TOPIC
 
 _Asked = Sequence[offset_fetch.OffsetFetchRequestTopic | offset_fetch.OffsetFetchRequestTopics]
+_Commit = offset_commit.OffsetCommitRequest | txn_offset_commit.TxnOffsetCommitRequest
+_Offsets = Mapping[TopicPartition, OffsetAndMetadata]
 _NO_OFFSET = CommittedOffset(-1)
 _EPOCH_MAX = (1 << 31) - 1
 # Longer than the name of any topic. The audit log repeats a name for each partition.
@@ -31,6 +41,11 @@ _NAME_LENGTH_MAX = 250
 _COMMIT_CODES = {
     Reason.GROUP_NOT_EMPTY: ErrorCode.UNKNOWN_MEMBER_ID,
     Reason.REQUEST_TOO_LARGE: ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
+}
+# No version of TxnOffsetCommit has PRODUCER_FENCED or the errors of KIP-848.
+_TRANSACTION_CODES = _COMMIT_CODES | {
+    Reason.PRODUCER_FENCED: ErrorCode.INVALID_PRODUCER_EPOCH,
+    Reason.FENCED_MEMBER_EPOCH: ErrorCode.ILLEGAL_GENERATION,
 }
 _OFFSET_CODES = {
     Reason.INVALID_REQUEST: ErrorCode.OFFSET_METADATA_TOO_LARGE,
@@ -42,23 +57,16 @@ async def commit(
     groups: LocalGroups, request: offset_commit.OffsetCommitRequest, call: Call
 ) -> offset_commit.OffsetCommitResponse:
     """Commit offsets. If the request names a partition twice, the last offset is committed."""
-    codes: Mapping[TopicPartition, int] = {}
-    otherwise = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    try:
-        groups.admission.check_offset_count(sum(len(one.partitions) for one in request.topics))
-        await groups.catch_up(
-            (topic.name, (one.partition_index for one in topic.partitions))
-            for topic in request.topics
-        )
-        sender, offsets = _sender(request), _offsets(request)
-        errors = await groups.call(
+    sender = _sender(request, request.generation_id_or_member_epoch)
+
+    def store(offsets: _Offsets) -> Awaitable[PartitionErrors]:
+        return groups.call(
             request.group_id,
             lambda core, now: core.kafka.commit_offsets(sender, offsets, now),
             allow_empty_id=True,
         )
-        codes = {name: _OFFSET_CODES[one.reason] if one else 0 for name, one in errors.items()}
-    except ServiceError as error:
-        otherwise = _COMMIT_CODES.get(error.reason) or code_for(error)
+
+    codes, otherwise = await _stored(groups, request, store, _COMMIT_CODES)
     return offset_commit.OffsetCommitResponse(
         topics=[
             offset_commit.OffsetCommitResponseTopic(
@@ -76,16 +84,77 @@ async def commit(
     )
 
 
-def _sender(request: offset_commit.OffsetCommitRequest) -> Sender:
-    return Sender(
-        request.group_id,
-        request.member_id,
-        request.generation_id_or_member_epoch,
-        request.group_instance_id or "",
+async def commit_in_transaction(
+    groups: LocalGroups, request: txn_offset_commit.TxnOffsetCommitRequest, call: Call
+) -> txn_offset_commit.TxnOffsetCommitResponse:
+    """Add offsets to a transaction, to which AddOffsetsToTxn must have added the group."""
+    sender = _sender(request, request.generation_id)
+
+    def store(offsets: _Offsets) -> Awaitable[PartitionErrors]:
+        return groups.call_in_transaction(
+            _verification(request),
+            lambda joined, core, now: core.kafka.commit_in_transaction(
+                joined, sender, offsets, now
+            ),
+        )
+
+    codes, otherwise = await _stored(groups, request, store, _TRANSACTION_CODES)
+    return txn_offset_commit.TxnOffsetCommitResponse(
+        topics=[
+            txn_offset_commit.TxnOffsetCommitResponseTopic(
+                name=topic.name,
+                partitions=[
+                    txn_offset_commit.TxnOffsetCommitResponsePartition(
+                        partition_index=one.partition_index,
+                        error_code=codes.get((topic.name, one.partition_index), otherwise),
+                    )
+                    for one in topic.partitions
+                ],
+            )
+            for topic in request.topics
+        ]
     )
 
 
-def _offsets(request: offset_commit.OffsetCommitRequest) -> dict[TopicPartition, OffsetAndMetadata]:
+def _verification(request: txn_offset_commit.TxnOffsetCommitRequest) -> JoinTransactionRequest:
+    if request.producer_id < 0:
+        raise ServiceError(Reason.INVALID_PRODUCER_ID_MAPPING, "the producer id is negative")
+    if request.producer_epoch < 0:
+        raise ServiceError(Reason.INVALID_PRODUCER_EPOCH, "the producer epoch is negative")
+    return JoinTransactionRequest(
+        transactional_id=request.transactional_id,
+        producer=ProducerEpoch(producer_id=request.producer_id, epoch=request.producer_epoch),
+        group_id=request.group_id,
+        verify_only=True,
+    )
+
+
+async def _stored(
+    groups: LocalGroups,
+    request: _Commit,
+    store: Callable[[_Offsets], Awaitable[PartitionErrors]],
+    request_codes: Mapping[Reason, ErrorCode],
+) -> tuple[Mapping[TopicPartition, int], int]:
+    """Store the offsets of a request. Returns the error codes of some partitions, and the code of
+    all others."""
+    try:
+        groups.admission.check_offset_count(sum(len(one.partitions) for one in request.topics))
+        await groups.catch_up(
+            (topic.name, (one.partition_index for one in topic.partitions))
+            for topic in request.topics
+        )
+        errors = await store(_offsets(request))
+    except ServiceError as error:
+        return {}, request_codes.get(error.reason) or code_for(error)
+    codes = {name: _OFFSET_CODES[one.reason] if one else 0 for name, one in errors.items()}
+    return codes, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+def _sender(request: _Commit, generation: int) -> Sender:
+    return Sender(request.group_id, request.member_id, generation, request.group_instance_id or "")
+
+
+def _offsets(request: _Commit) -> _Offsets:
     return {
         (topic.name, one.partition_index): (
             one.committed_offset,
@@ -101,8 +170,9 @@ async def fetch(
     groups: LocalGroups, request: offset_fetch.OffsetFetchRequest, call: Call
 ) -> offset_fetch.OffsetFetchResponse:
     """Return committed offsets. The member id and epoch in the request are ignored."""
+    fetched = partial(_fetched, groups, call=call, require_stable=request.require_stable)
     if call.version < 8:
-        code, topics = await _fetched(groups, request.group_id, request.topics, call)
+        code, topics = await fetched(request.group_id, request.topics)
         return offset_fetch.OffsetFetchResponse(
             error_code=code,
             topics=[
@@ -117,7 +187,7 @@ async def fetch(
     async def answer(
         group: offset_fetch.OffsetFetchRequestGroup,
     ) -> offset_fetch.OffsetFetchResponseGroup:
-        code, topics = await _fetched(groups, group.group_id, group.topics, call)
+        code, topics = await fetched(group.group_id, group.topics)
         return offset_fetch.OffsetFetchResponseGroup(
             group_id=group.group_id,
             error_code=code,
@@ -135,29 +205,36 @@ async def fetch(
 
 
 async def _fetched(
-    groups: LocalGroups, group_id: str, asked: _Asked | None, call: Call
+    groups: LocalGroups, group_id: str, asked: _Asked | None, *, call: Call, require_stable: bool
 ) -> tuple[int, dict[str, list[dict[str, Any]]]]:
     """Return the error code, and the fields of each partition by topic name.
 
     Each partition repeats the error code. Otherwise a client that checks only the partitions would
     conclude that it has no committed offset.
     """
-    found = {(one.name, n): _NO_OFFSET for one in asked or () for n in one.partition_indexes}
+    # None stands for an unstable offset.
+    found: dict[TopicPartition, CommittedOffset | None] = {
+        (one.name, n): _NO_OFFSET for one in asked or () for n in one.partition_indexes
+    }
     code = ErrorCode.NONE
     try:
         await groups.catch_up((one.name, one.partition_indexes) for one in asked or ())
-        known = await groups.call(
+        wanted = None if asked is None else found
+        known = await groups.call_after_outcomes(
             group_id,
-            lambda core, _: core.kafka.fetch_offsets(group_id, None if asked is None else found),
-            allow_empty_id=True,
+            wanted,
+            lambda core, _: core.kafka.fetch_offsets(
+                group_id, wanted, require_stable=require_stable
+            ),
         )
         found.update(known)
     except ServiceError as error:
         code = code_for(error)
     topics: dict[str, list[dict[str, Any]]] = {}
-    for (name, number), committed in found.items():
+    for (name, number), stable in found.items():
         if asked is None and not call.caller.access.permits(TOPIC, name):
             continue
+        committed = stable or _NO_OFFSET
         epoch = committed.leader_epoch
         topics.setdefault(name, []).append(
             {
@@ -165,7 +242,7 @@ async def _fetched(
                 "committed_offset": committed.offset,
                 "committed_leader_epoch": -1 if epoch is None or epoch > _EPOCH_MAX else epoch,
                 "metadata": committed.metadata,
-                "error_code": code,
+                "error_code": code if stable else ErrorCode.UNSTABLE_OFFSET_COMMIT,
             }
         )
     return code, topics

@@ -31,11 +31,13 @@ from millstream_server.kafka.protocol.messages import (
     offset_delete,
     offset_fetch,
     sync_group,
+    txn_offset_commit,
 )
 from millstream_server.kafka.protocol.route import Route
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
+    TRANSACTIONAL_ID,
     Operation,
     Resource,
     always,
@@ -102,6 +104,13 @@ def group_routes(
             denials.commits,
         ),
         Route(
+            txn_offset_commit.API,
+            partial(offsets.commit_in_transaction, local),
+            Operation.READ,
+            _transaction_offsets,
+            denials.transaction_commits,
+        ),
+        Route(
             offset_fetch.API,
             partial(offsets.fetch, local),
             Operation.DESCRIBE,
@@ -166,6 +175,11 @@ def _group_and_topics(request: Any, on_topics: Operation | None = None) -> list[
     if request.topics is None:
         return [*one_group(request), ANY_TOPIC]
     return [*one_group(request), *topics((one.name for one in request.topics), on_topics)]
+
+
+def _transaction_offsets(request: txn_offset_commit.TxnOffsetCommitRequest) -> list[Resource]:
+    transactional_id = Resource(TRANSACTIONAL_ID, request.transactional_id, Operation.WRITE)
+    return [transactional_id, *_group_and_topics(request)]
 
 
 def _fetched_offsets(request: offset_fetch.OffsetFetchRequest) -> list[Resource]:

@@ -39,6 +39,7 @@ EVERYDAY = {
     "Publish",
     "Session",
     "CommitOffsets",
+    "CommitTransactionOffsets",
     "OpenRequestSession",
     "AllocateProducerId",
     "InitTransactions",

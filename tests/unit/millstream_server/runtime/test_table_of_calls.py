@@ -57,6 +57,12 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("Session", {"leave": {}}, "READ", []),
     ("FetchOffsets", GROUP, "DESCRIBE", [G, ANY_TOPIC]),
     ("FetchOffsets", {**GROUP, "partitions": [{"topic": "a"}]}, "DESCRIBE", [G, A]),
+    (
+        "CommitTransactionOffsets",
+        {**GROUP, **TRANSACTION, "offsets": [{"topic": "a"}]},
+        "READ",
+        [T._replace(operation=Operation.WRITE), G, A],
+    ),
     ("CommitOffsets", {**GROUP, "offsets": [{"topic": "a"}]}, "READ", [G, A]),
     ("ResetOffsets", {**GROUP, "offsets": [{"topic": "a"}]}, "READ", [G, A]),
     ("ResetOffsets", {**GROUP, "to": {}, "topics": ["b"]}, "READ", [G, B]),

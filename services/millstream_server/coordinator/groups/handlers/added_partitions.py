@@ -83,10 +83,10 @@ def commit_start_of_added(
     *,
     grace: bool,
 ) -> tuple[tuple[bytes, int], ...]:
-    """Commit offset 0 in the partitions that were added, if the group has committed offsets.
+    """Commit offset 0 in the partitions that were added, if the group has offsets.
     Otherwise the partitions stay unknown to the group if ``grace`` is set. Returns the new
     partition counts to store."""
-    known, commits = known_counts(group), bool(group.committed_offsets)
+    known, commits = known_counts(group), group.has_offsets
     for topic in subscribed:
         before = known.setdefault(topic.topic_id, topic.partition_count)
         if grace and not commits:

@@ -205,7 +205,8 @@ class ClassicMembership:
         if classic_of(self._heard_from(sender, now)).phase is ClassicPhase.SYNCING:
             raise rebalance_in_progress()
 
-    def _heard_from(self, sender: Sender, now: Moment) -> Group:
+    def check_generation(self, sender: Sender) -> Group:
+        """Check that the sender is a member of the current generation, and return its group."""
         group = _with_member(
             self._state.group(sender.group_id), sender.member_id, sender.instance_id
         )
@@ -215,6 +216,10 @@ class ClassicMembership:
                 f"generation {sender.generation} is not valid; "
                 f"the current generation is {group.group_epoch}",
             )
+        return group
+
+    def _heard_from(self, sender: Sender, now: Moment) -> Group:
+        group = self.check_generation(sender)
         self._rebalancer.renew(group, sender.member_id, now)
         return group
 

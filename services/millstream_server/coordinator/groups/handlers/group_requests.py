@@ -6,12 +6,15 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.coordinator.groups.handlers.offset_changes import (
+    delete_offsets,
+    partitions_with_offsets,
+)
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.state.changes import Changes, GroupChange, Result
 from millstream_server.coordinator.groups.state.consumer_protocol import partitions_of, topics_of
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import (
-    CommittedOffsetRecord,
     GroupMetadataRecord,
     MemberMetadata,
     Partitions,
@@ -89,16 +92,15 @@ class GroupRequests:
         )
 
     def delete(self, group_id: str) -> Result[None]:
-        """Delete a group and its committed offsets. Raises ServiceError UNKNOWN_GROUP or
-        GROUP_NOT_EMPTY."""
+        """Delete a group with its committed and pending offsets. Raises ServiceError UNKNOWN_GROUP
+        or GROUP_NOT_EMPTY."""
         group = self.known(group_id)
         if group.member_count:
             raise ServiceError(
                 Reason.GROUP_NOT_EMPTY, f"the group has {group.member_count} members"
             )
         changes = Changes(self._state)
-        for topic_id, number in sorted(group.committed_offsets):
-            changes.emit(CommittedOffsetRecord(group_id, topic_id, number, None))
+        delete_offsets(group, sorted(partitions_with_offsets(group)), changes)
         if group.metadata is not None:
             changes.emit(GroupMetadataRecord(group_id, None))
         self._rebalancer.forget(group_id)

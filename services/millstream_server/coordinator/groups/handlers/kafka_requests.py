@@ -15,6 +15,10 @@ from millstream_server.coordinator.groups.handlers.group_requests import GroupRe
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.handlers.transaction_offsets import (
+    JoinedCommit,
+    TransactionOffsets,
+)
 from millstream_server.coordinator.groups.state.changes import AssignmentReason, Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
@@ -31,7 +35,7 @@ PartitionErrors = Mapping[TopicPartition, ServiceError | None]
 
 
 class KafkaRequests:
-    """Handles LeaveGroup, OffsetCommit, OffsetFetch and OffsetDelete for one shard."""
+    """Handles LeaveGroup and the requests about offsets for one shard."""
 
     def __init__(
         self,
@@ -41,6 +45,7 @@ class KafkaRequests:
         classic: ClassicMembership,
         polling: PollingMembership,
         offsets: OffsetRequests,
+        transactions: TransactionOffsets,
         groups: GroupRequests,
     ) -> None:
         self._state = state
@@ -48,6 +53,7 @@ class KafkaRequests:
         self._classic = classic
         self._polling = polling
         self._offsets = offsets
+        self._transactions = transactions
         self._groups = groups
 
     def leave(
@@ -78,26 +84,42 @@ class KafkaRequests:
                 self._polling.check_commit(group_id, member_id, sender.instance_id, epoch)
             else:
                 self._classic.check_commit(sender, now)
-        existing = self._existing(offsets)
-        commits = [
-            OffsetCommit(topic_id, number, *offsets[name])
-            for name, (topic_id, number) in existing.items()
-        ]
-        result = self._offsets.overwrite(group_id, commits, now, by_member=by_member)
-        return result.with_reply(dict(zip(existing, result.reply, strict=True)))
+        commits = self._commits(offsets)
+        result = self._offsets.overwrite(group_id, [*commits.values()], now, by_member=by_member)
+        return result.with_reply(dict(zip(commits, result.reply, strict=True)))
+
+    def commit_in_transaction(
+        self,
+        joined: JoinedCommit,
+        sender: Sender,
+        offsets: Mapping[TopicPartition, OffsetAndMetadata],
+        now: Moment,
+    ) -> Result[PartitionErrors]:
+        """Add offsets to a transaction. Raises the errors of ``TransactionOffsets.overwrite``."""
+        commits = self._commits(offsets)
+        result = self._transactions.overwrite(joined, sender, [*commits.values()], now)
+        return result.with_reply(dict(zip(commits, result.reply, strict=True)))
 
     def fetch_offsets(
-        self, group_id: str, partitions: Iterable[TopicPartition] | None
-    ) -> Result[Mapping[TopicPartition, CommittedOffset]]:
+        self,
+        group_id: str,
+        partitions: Iterable[TopicPartition] | None,
+        *,
+        require_stable: bool = False,
+    ) -> Result[Mapping[TopicPartition, CommittedOffset | None]]:
         """Return the committed offsets of these partitions, or of all partitions for None. The
-        caller does not have to be a member."""
-        wanted = None if partitions is None else self._existing(partitions).values()
+        caller does not have to be a member. With ``require_stable``, a partition that has a pending
+        offset maps to None."""
+        wanted = None if partitions is None else self.existing(partitions).values()
         result = self._offsets.fetch_with_added(group_id, wanted, provisional=False)
+        found: dict[Partition, CommittedOffset | None] = dict(result.reply)
+        if require_stable:
+            found.update(dict.fromkeys(sorted(self._transactions.unstable(group_id, wanted))))
         topics = self._rebalancer.topics.by_id
         return result.with_reply(
             {
                 (topic.name, number): committed
-                for (topic_id, number), committed in result.reply
+                for (topic_id, number), committed in found.items()
                 if (topic := topics.get(topic_id))
             }
         )
@@ -115,7 +137,7 @@ class KafkaRequests:
                 Reason.GROUP_NOT_EMPTY,
                 "the group has members that are not consumers, so any offset may be in use",
             )
-        existing = self._existing(partitions)
+        existing = self.existing(partitions)
         result = self._offsets.delete_unused(group, existing.values())
         in_use = ServiceError(
             Reason.GROUP_NOT_EMPTY, "a member of the group subscribes to the topic"
@@ -127,7 +149,16 @@ class KafkaRequests:
             }
         )
 
-    def _existing(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, Partition]:
+    def _commits(
+        self, offsets: Mapping[TopicPartition, OffsetAndMetadata]
+    ) -> dict[TopicPartition, OffsetCommit]:
+        return {
+            name: OffsetCommit(*partition, *offsets[name])
+            for name, partition in self.existing(offsets).items()
+        }
+
+    def existing(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, Partition]:
+        """Return the ids of the partitions that exist."""
         topics = self._rebalancer.topics.by_name
         return {
             (name, number): (topic.topic_id, number)

@@ -1,6 +1,7 @@
 """Handlers that commit, fetch, reset, delete and expire committed offsets."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 import structlog
 from msgspec.structs import replace
@@ -9,6 +10,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
 from millstream_server.coordinator.groups.handlers.membership import Membership
+from millstream_server.coordinator.groups.handlers.offset_changes import (
+    covers,
+    delete_offsets,
+    discard_pending,
+    partitions_with_offsets,
+)
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.state.changes import Changes, Result
 from millstream_server.coordinator.groups.state.committed_offsets import (
@@ -30,6 +37,7 @@ from millstream_server.coordinator.groups.state.records import (
     CommittedOffsetRecord,
     GroupMetadataRecord,
     Partition,
+    PendingOffsetRecord,
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
@@ -37,12 +45,12 @@ from millstream_server.coordinator.shards.state_machine import Moment
 _log = structlog.get_logger()
 # A record that changes nothing. The group with the empty id never has members, so it has no
 # metadata to delete.
-_PROOF = (GroupMetadataRecord("", None),)
+OWNERSHIP_PROOF = (GroupMetadataRecord("", None),)
 Bounds = Mapping[Partition, LogBounds]
 # The error for each requested offset, in order, or None if the offset was stored.
 Outcomes = Sequence[ServiceError | None]
 CommittedOffsets = Sequence[tuple[Partition, CommittedOffset]]
-_Change = Callable[
+Change = Callable[
     [CommittedOffset | None, OffsetCommit, LogBounds | None, OffsetLimits, int],
     CommittedOffset | None,
 ]
@@ -62,7 +70,7 @@ class OffsetRequests:
         self._membership = membership
         self._rebalancer = rebalancer
         self._config = config
-        self._limits = OffsetLimits(
+        self.limits = OffsetLimits(
             config.offset_metadata_characters_max, config.ranges_per_offset_max
         )
         # Committed offsets that were found to be beyond the end of their log, by group id.
@@ -93,14 +101,14 @@ class OffsetRequests:
                 f"member epoch {member_epoch} is stale; the current epoch is {current}",
             )
             return Result([stale] * len(commits))
-        return self._change(group_id, group, after_commit, commits, bounds, now)
+        return self._change(group_id, after_commit, commits, bounds, now)
 
     def commit(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> Result[Outcomes]:
         """Commit for a group without members. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
-        group = self._without_members(group_id)
-        return self._change(group_id, group, after_commit, commits, bounds, now)
+        self._check_without_members(group_id)
+        return self._change(group_id, after_commit, commits, bounds, now)
 
     def reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
@@ -110,15 +118,14 @@ class OffsetRequests:
 
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED.
         """
-        group = self._without_members(group_id)
-        return self._change(group_id, group, after_reset, commits, bounds, now)
+        self._check_without_members(group_id)
+        return self._change(group_id, after_reset, commits, bounds, now)
 
     def preview_reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> Result[Outcomes]:
         """Return the outcomes that ``reset`` would have once the group has no members."""
-        group = self._state.group(group_id)
-        return self._change(group_id, group, after_reset, commits, bounds, now, stores=False)
+        return self._change(group_id, after_reset, commits, bounds, now, stores=False)
 
     def overwrite(
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
@@ -126,8 +133,9 @@ class OffsetRequests:
         """Commit by Kafka's rules, which accept any offset regardless of the log's bounds.
         ``by_member`` means that the caller has verified that the request comes from a member.
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
-        group = self._state.group(group_id) if by_member else self._without_members(group_id)
-        result = self._change(group_id, group, after_overwrite, commits, {}, now)
+        if not by_member:
+            self._check_without_members(group_id)
+        result = self._change(group_id, after_overwrite, commits, {}, now)
         return replace(result, divisible=True)
 
     def note_beyond_end(
@@ -152,7 +160,7 @@ class OffsetRequests:
         group's topics. With ``provisional``, this applies even if the group has never committed
         (see ``added_partitions``)."""
         result, group = self.fetch(group_id, wanted), self._state.group(group_id)
-        if group is None or wanted is None or not (provisional or group.committed_offsets):
+        if group is None or wanted is None or not (provisional or group.has_offsets):
             return result
         added = [(one, CommittedOffset(0)) for one in added_without_offset(group, wanted)]
         return replace(result, reply=[*result.reply, *added])
@@ -172,7 +180,7 @@ class OffsetRequests:
             # they expire.
             wanted = sorted(one for one in known if one[0] in self._rebalancer.topics.by_id)
         found = [(partition, known[partition]) for partition in wanted if partition in known]
-        return Result(found, _PROOF)
+        return Result(found, OWNERSHIP_PROOF)
 
     def delete(self, group_id: str, partitions: Collection[Partition]) -> Result[None]:
         """Delete committed offsets. Raises ServiceError GROUP_NOT_EMPTY if a member subscribes to
@@ -195,7 +203,7 @@ class OffsetRequests:
         return Result(subscribed, result.records, divisible=True)
 
     def logs_truncated(self, bounds: Bounds, now: Moment) -> Result[None]:
-        """Move committed offsets back to the log end offset if their log was truncated."""
+        """Move offsets back to the log end offset if their log was truncated."""
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
             for partition in group.committed_offsets.keys() & bounds.keys():
@@ -204,22 +212,27 @@ class OffsetRequests:
                 if committed is not known:
                     self._warn_if_truncated(group.group_id, partition, known, committed)
                     changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
+            for partition in bounds.keys() & group.pending_offsets.partitions:
+                for producer_id, one in list(group.pending_offsets.of_partition(partition).items()):
+                    position = after_truncation(one.position, bounds[partition], now.wall_ms)
+                    if position is not one.position:
+                        moved = replace(one, position=position)
+                        changes.emit(
+                            PendingOffsetRecord(group.group_id, *partition, producer_id, moved)
+                        )
         return changes.result(None, divisible=True)
 
     def topics_removed(self, topic_ids: Collection[bytes]) -> Result[None]:
-        """Delete the committed offsets of deleted topics, whose ids are never used again."""
+        """Delete the offsets of deleted topics, whose ids are never used again."""
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
-            deleted = [
-                partition for partition in group.committed_offsets if partition[0] in topic_ids
-            ]
-            for topic_id, number in deleted:
-                changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
+            deleted = [one for one in partitions_with_offsets(group) if one[0] in topic_ids]
+            delete_offsets(group, deleted, changes)
         return changes.result(None, divisible=True)
 
     def expire(self, now: Moment) -> Result[None]:
         """Delete committed offsets that have been unused for longer than the retention, and groups
-        without members and offsets."""
+        without members and offsets. A partition with a pending offset is in use."""
         retention_ms = self._config.offsets_retention_minutes * 60_000
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
@@ -229,6 +242,7 @@ class OffsetRequests:
                 partition
                 for partition, committed in group.committed_offsets.items()
                 if partition[0] not in subscribed
+                and not group.pending_offsets.of_partition(partition)
                 and is_expired(committed, empty_since_ms, retention_ms, now.wall_ms)
             ]
             for topic_id, number in expired:
@@ -236,7 +250,7 @@ class OffsetRequests:
             if (
                 group.metadata is not None
                 and not group.member_count
-                and not group.committed_offsets
+                and not group.has_offsets
                 and empty_since_ms + self._config.empty_group_retention_ms <= now.wall_ms
                 and not self._rebalancer.expects_member(group.group_id, now)
             ):
@@ -247,24 +261,54 @@ class OffsetRequests:
         }
         return changes.result(None, divisible=True)
 
-    def _without_members(self, group_id: str) -> Group | None:
+    def evaluate(
+        self, group_id: str, change: Change, commit: OffsetCommit, bounds: Bounds, now: Moment
+    ) -> CommittedOffset | None:
+        """Return the committed offset that would result from a change, without storing it. Raises
+        ServiceError if the change is not allowed."""
+        partition = (commit.topic_id, commit.partition)
+        group, known = self._state.group(group_id), self._stored(group_id, partition)
+        # The topic may have been deleted while the request waited for the log's bounds.
+        if commit.topic_id not in self._rebalancer.topics.by_id:
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
+        if known is None and group is not None:
+            self.check_offset_limit(group_id, len(group.committed_offsets))
+        if change is after_commit and self._is_beyond_end(group_id, partition, known):
+            change = after_commit_beyond_end
+        return change(known, commit, bounds.get(partition), self.limits, now.wall_ms)
+
+    def check_offset_limit(self, group_id: str, count: int) -> None:
+        """Raise ServiceError THROTTLED unless a group with ``count`` offsets may get another."""
+        if count >= self._config.entries_max(self._config.offsets_per_group_max, group_id):
+            raise ServiceError(
+                Reason.THROTTLED, f"the group has reached its limit of {count} offsets"
+            )
+
+    def check_group_limit(self, group_id: str) -> None:
+        """Raise ServiceError THROTTLED if the group is new, and the shard is full."""
+        groups = self._state.groups
+        if group_id not in groups and len(groups) >= self._config.groups_per_shard_max:
+            raise ServiceError(
+                Reason.THROTTLED, f"the shard has reached its limit of {len(groups)} groups"
+            )
+
+    def _check_without_members(self, group_id: str) -> None:
         group = self._state.group(group_id)
         if group is not None and group.member_count:
             raise ServiceError(
                 Reason.GROUP_NOT_EMPTY, f"the group has {group.member_count} members"
             )
-        if group is None and len(self._state.groups) >= self._config.groups_per_shard_max:
-            raise ServiceError(
-                Reason.THROTTLED,
-                f"the shard has reached its limit of {len(self._state.groups)} groups",
-            )
-        return group
+        self.check_group_limit(group_id)
+
+    def _is_beyond_end(
+        self, group_id: str, partition: Partition, known: CommittedOffset | None
+    ) -> bool:
+        return known is not None and self._beyond_end.get((group_id, partition)) is known
 
     def _change(
         self,
         group_id: str,
-        group: Group | None,
-        change: _Change,
+        change: Change,
         commits: Sequence[OffsetCommit],
         bounds: Bounds,
         now: Moment,
@@ -275,25 +319,24 @@ class OffsetRequests:
         outcomes: list[ServiceError | None] = []
         for commit in commits:
             partition = (commit.topic_id, commit.partition)
-            group = self._state.group(group_id)
-            known = group.committed_offsets.get(partition) if group is not None else None
-            beyond_end = known is not None and self._beyond_end.get((group_id, partition)) is known
-            rule = after_commit_beyond_end if beyond_end and change is after_commit else change
+            group, known = self._state.group(group_id), self._stored(group_id, partition)
+            beyond_end = self._is_beyond_end(group_id, partition, known)
             try:
-                # The topic may have been deleted while the request waited for the log's bounds.
-                if commit.topic_id not in self._rebalancer.topics.by_id:
-                    raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
-                if known is None and group is not None:
-                    self._check_offset_limit(group)
-                committed = rule(known, commit, bounds.get(partition), self._limits, now.wall_ms)
+                committed = self.evaluate(group_id, change, commit, bounds, now)
             except ServiceError as error:
                 outcomes.append(error)
                 continue
             if known and committed and committed.generation == known.generation and not beyond_end:
                 self._warn_if_truncated(group_id, partition, known, committed)
-            if stores:
-                changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
             outcomes.append(None)
+            if not stores:
+                continue
+            changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
+            if group is not None and group.pending_offsets:
+                if change is after_commit:
+                    discard_pending(group, partition, changes, partial(covers, committed))
+                else:
+                    discard_pending(group, partition, changes)
         return changes.result(outcomes)
 
     def _warn_if_truncated(
@@ -321,20 +364,9 @@ class OffsetRequests:
         group = self._state.group(group_id)
         return None if group is None else group.committed_offsets.get(partition)
 
-    def _check_offset_limit(self, group: Group) -> None:
-        if len(group.committed_offsets) >= self._config.entries_max(
-            self._config.offsets_per_group_max, group.group_id
-        ):
-            raise ServiceError(
-                Reason.THROTTLED,
-                f"the group has reached its limit of {len(group.committed_offsets)} offsets",
-            )
-
     def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:
         changes = Changes(self._state)
-        for partition in partitions:
-            if partition in group.committed_offsets:
-                changes.emit(CommittedOffsetRecord(group.group_id, *partition, None))
+        delete_offsets(group, partitions, changes)
         return changes.result(None, divisible=True)
 
     def subscribed(self, group: Group) -> set[bytes]:
@@ -346,6 +378,6 @@ class OffsetRequests:
         for classic_member in group.classic_members.values():
             names = topics_of(group, classic_member)
             if names is None:  # the subscription is unknown, so any offset may be in use
-                return {topic_id for topic_id, _ in group.committed_offsets}
+                return {topic_id for topic_id, _ in partitions_with_offsets(group)}
             subscribed.update(known[name].topic_id for name in names if name in known)
         return subscribed

@@ -139,7 +139,7 @@ class Rebalancer:
             if reason is AssignmentReason.MEMBER_LEFT:
                 self._sessions.timers.cancel(_grace_key(group.group_id))
         else:
-            if metadata.empty_since_ms and not (group.committed_offsets or self._has_grace(group)):
+            if metadata.empty_since_ms and not (group.has_offsets or self._has_grace(group)):
                 # The group never committed, so it starts like a new one.
                 metadata = replace(metadata, known_topics=())
             if metadata.group_epoch == metadata.target_epoch:

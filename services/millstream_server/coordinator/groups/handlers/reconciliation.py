@@ -49,8 +49,20 @@ def next_assignment(
         # Using the same object for equal sets makes later comparisons cheap.
         assigned=target if len(assigned) == len(target) else assigned,
         away=current.away,
+        received_earlier=_received_earlier(current, kept, epoch_moves=epoch_moves),
     )
     return current if following == current else following
+
+
+def _received_earlier(
+    current: CurrentAssignment, kept: Partitions, *, epoch_moves: bool
+) -> tuple[tuple[int, Partitions], ...]:
+    """Return the epochs in which the member received the partitions that it keeps. A partition that
+    the member releases and receives again counts as new, because the member rereads it."""
+    earlier = [(epoch, some & kept) for epoch, some in current.received_earlier]
+    if epoch_moves:
+        earlier.append((current.member_epoch, kept.difference(*(some for _, some in earlier))))
+    return tuple(one for one in earlier if one[1])
 
 
 def check_member_epoch(

@@ -13,9 +13,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.coordinator.groups.state.records import CommittedOffset
+from millstream_server.coordinator.groups.state.records import (
+    CommittedOffset,
+    PendingOffset,
+    PendingRule,
+)
 
 Ranges = tuple[tuple[int, int], ...]
 _OFFSET_MAX = (1 << 63) - 1
@@ -84,12 +89,7 @@ def after_commit(
     offset, ranges = union(
         known.offset, known.ranges, commit.offset, commit.ranges, _clip(commit, known, bounds)
     )
-    if len(ranges) > limits.ranges_max:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"ranges: {len(ranges)} ranges would follow the committed offset, "
-            f"at most {limits.ranges_max} are allowed; commit a higher offset",
-        )
+    check_range_count(ranges, limits)
     moved = commit.offset >= known.offset
     return CommittedOffset(
         offset,
@@ -99,6 +99,16 @@ def after_commit(
         known.generation,
         ranges,
     )
+
+
+def check_range_count(ranges: Ranges, limits: OffsetLimits) -> None:
+    """Raise ServiceError INVALID_REQUEST if a commit would result in too many ranges."""
+    if len(ranges) > limits.ranges_max:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"ranges: {len(ranges)} ranges would follow the committed offset, "
+            f"at most {limits.ranges_max} are allowed; commit a higher offset",
+        )
 
 
 def _was_truncated(known: CommittedOffset, commit: OffsetCommit, bounds: LogBounds | None) -> bool:
@@ -176,13 +186,44 @@ def after_overwrite(
     Raises ServiceError INVALID_REQUEST for too much metadata.
     """
     _check(commit, bounds, limits)
+    return _overwritten(known, commit, wall_ms)
+
+
+def _overwritten(
+    known: CommittedOffset | None, commit: OffsetCommit | CommittedOffset, wall_ms: int
+) -> CommittedOffset | None:
     if commit.offset == -1 and not commit.metadata:
         return None
     known = known or CommittedOffset(0)
-    goes_back = commit.offset < (known.ranges[-1][1] if known.ranges else known.offset)
+    goes_back = commit.offset < end_of(known)
     return CommittedOffset(
         commit.offset, commit.leader_epoch, commit.metadata, wall_ms, known.generation + goes_back
     )
+
+
+def after_transaction(
+    known: CommittedOffset | None, pending: PendingOffset, wall_ms: int
+) -> CommittedOffset | None:
+    """Return the committed offset after the transaction of a pending offset has committed. This
+    cannot fail, because the decision is final. Applying an offset twice gives the same result."""
+    if pending.rule is PendingRule.OVERWRITE:
+        return _overwritten(known, pending.position, wall_ms)
+    position = pending.position
+    if known is not None and pending.rule is PendingRule.ADVANCE:
+        position = combined(known, position)
+    generation = 0 if known is None else known.generation
+    return replace(position, commit_timestamp_ms=wall_ms, generation=generation)
+
+
+def combined(older: CommittedOffset, newer: CommittedOffset) -> CommittedOffset:
+    """Return the union of two sets of processed offsets, with the details of the further one."""
+    offset, ranges = union(older.offset, older.ranges, newer.offset, newer.ranges, 0)
+    return replace(newer if newer.offset >= older.offset else older, offset=offset, ranges=ranges)
+
+
+def end_of(committed: CommittedOffset) -> int:
+    """Return the offset after the highest processed offset."""
+    return committed.ranges[-1][1] if committed.ranges else committed.offset
 
 
 def union(

@@ -47,6 +47,7 @@ class CoordinatorConfig(Struct, frozen=True):
     # resources).
     groups_per_shard_max: int = 10_000
     members_per_group_max: int = 10_000
+    # This applies separately to committed offsets and to pending offsets.
     offsets_per_group_max: int = 100_000
     # This is more than fits into the single batch in which Kafka stores a commit.
     offsets_per_commit_max: int = 25_000
@@ -78,6 +79,9 @@ class CoordinatorConfig(Struct, frozen=True):
     lag_interval_ms: int = 10_000
     # How long a commit may wait for the end offset against which it is checked.
     end_offset_timeout_ms: int = 1_000
+    # How long a request for committed offsets waits for the outcome of pending offsets. The outcome
+    # normally takes milliseconds, and a Kafka client's heartbeats wait behind the request.
+    pending_offsets_wait_ms: int = 500
 
     shards: ShardConfig = field(default_factory=ShardConfig)
     transactions: TransactionConfig = field(default_factory=TransactionConfig)

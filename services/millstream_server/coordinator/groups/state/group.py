@@ -20,6 +20,7 @@ whatever the log contains: the checks are in ``membership``, ``rebalancing`` and
 
 from enum import Enum
 
+from millstream_server.coordinator.groups.state.pending_offsets import PendingOffsets
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
     ClassicGroup,
@@ -85,6 +86,7 @@ class Group:
         self.targets: dict[str, Partitions] = {}
         self.currents: dict[str, CurrentAssignment] = {}
         self.committed_offsets: dict[Partition, CommittedOffset] = {}
+        self.pending_offsets = PendingOffsets()
         # Member id by instance id.
         self.instances: dict[str, str] = {}
         # The id of the member that holds each partition. The partition's epoch is that member's
@@ -140,13 +142,18 @@ class Group:
         return GroupState.RECONCILING if self.unreconciled else GroupState.STABLE
 
     @property
+    def has_offsets(self) -> bool:
+        """True if the group has a committed or a pending offset."""
+        return bool(self.committed_offsets or self.pending_offsets)
+
+    @property
     def is_gone(self) -> bool:
         """True if the group has no data left."""
         return self.metadata is None and not (
             self.members
             or self.targets
             or self.currents
-            or self.committed_offsets
+            or self.has_offsets
             or self.classic_members
             or self.classic_assignments
         )

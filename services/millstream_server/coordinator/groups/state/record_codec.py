@@ -21,11 +21,16 @@ from millstream_server.coordinator.groups.state.records import (
     MemberMetadata,
     MemberMetadataRecord,
     Partitions,
+    PendingOffset,
+    PendingOffsetRecord,
+    PendingRule,
     Record,
     TargetAssignmentRecord,
     by_topic,
 )
 from millstream_server.coordinator.shards.state_machine import RecordCodec, UnknownRecordError
+
+_OFFSET_RECORDS = (CommittedOffsetRecord, PendingOffsetRecord)
 
 
 def encode_record(record: Record) -> tuple[bytes, bytes | None]:
@@ -34,7 +39,9 @@ def encode_record(record: Record) -> tuple[bytes, bytes | None]:
     if record.value is None:
         return key, None
     if isinstance(record, CommittedOffsetRecord):
-        return key, _encode_committed_offset(record.value)
+        return key, _encode_committed_offset(record.value).SerializeToString()
+    if isinstance(record, PendingOffsetRecord):
+        return key, _encode_pending_offset(record.value)
     if isinstance(record, CurrentAssignmentRecord):
         return key, _encode_current(record.value)
     if isinstance(record, TargetAssignmentRecord):
@@ -60,7 +67,18 @@ def decode_record(key: bytes | None, value: bytes | None) -> Record:
                 about.group_id,
                 about.topic_id,
                 about.partition,
-                None if value is None else _decode_committed_offset(value),
+                None
+                if value is None
+                else _decode_committed_offset(pb.CommittedPositionValue.FromString(value)),
+            )
+        if kind == "pending_offset":
+            about = parsed.pending_offset.position
+            return PendingOffsetRecord(
+                about.group_id,
+                about.topic_id,
+                about.partition,
+                parsed.pending_offset.producer_id,
+                None if value is None else _decode_pending_offset(value),
             )
         if kind == "group":
             group = None if value is None else _decode_group(value)
@@ -96,18 +114,21 @@ def decode_record(key: bytes | None, value: bytes | None) -> Record:
 def _scope_of(record: Record) -> str:
     """The response to a heartbeat or a join waits for its group's membership records, but not for
     commits. Otherwise a log that stalls on a commit would expire the sessions of all members."""
-    return "" if isinstance(record, CommittedOffsetRecord) else record.group_id
+    return "" if isinstance(record, _OFFSET_RECORDS) else record.group_id
 
 
 GROUP_CODEC: RecordCodec[Record] = RecordCodec(encode_record, decode_record, _scope_of)
 
 
 def _encode_key(record: Record) -> pb.GroupRecordKey:
-    if isinstance(record, CommittedOffsetRecord):
+    if isinstance(record, _OFFSET_RECORDS):
+        position = pb.PositionKey(
+            group_id=record.group_id, topic_id=record.topic_id, partition=record.partition
+        )
+        if isinstance(record, CommittedOffsetRecord):
+            return pb.GroupRecordKey(position=position)
         return pb.GroupRecordKey(
-            position=pb.PositionKey(
-                group_id=record.group_id, topic_id=record.topic_id, partition=record.partition
-            )
+            pending_offset=pb.PendingOffsetKey(position=position, producer_id=record.producer_id)
         )
     if isinstance(record, GroupMetadataRecord):
         return pb.GroupRecordKey(group=pb.GroupKey(group_id=record.group_id))
@@ -227,6 +248,10 @@ def _encode_current(value: CurrentAssignment) -> bytes:
         assigned=_encode_partitions(value.assigned),
         revoking=_encode_partitions(value.revoking),
         away=value.away,
+        received_earlier=[
+            pb.EpochPartitions(member_epoch=epoch, partitions=_encode_partitions(some))
+            for epoch, some in value.received_earlier
+        ],
     ).SerializeToString()
 
 
@@ -238,10 +263,13 @@ def _decode_current(data: bytes) -> CurrentAssignment:
         _decode_partitions(value.assigned),
         _decode_partitions(value.revoking),
         value.away,
+        tuple(
+            (one.member_epoch, _decode_partitions(one.partitions)) for one in value.received_earlier
+        ),
     )
 
 
-def _encode_committed_offset(value: CommittedOffset) -> bytes:
+def _encode_committed_offset(value: CommittedOffset) -> pb.CommittedPositionValue:
     return pb.CommittedPositionValue(
         offset=max(0, value.offset),
         negative_offset=min(0, value.offset),
@@ -250,11 +278,10 @@ def _encode_committed_offset(value: CommittedOffset) -> bytes:
         commit_timestamp_ms=value.commit_timestamp_ms,
         generation=value.generation,
         ranges=[pb.DoneRange(begin=begin, end=end) for begin, end in value.ranges],
-    ).SerializeToString()
+    )
 
 
-def _decode_committed_offset(data: bytes) -> CommittedOffset:
-    value = pb.CommittedPositionValue.FromString(data)
+def _decode_committed_offset(value: pb.CommittedPositionValue) -> CommittedOffset:
     return CommittedOffset(
         value.negative_offset or value.offset,
         value.leader_epoch if value.HasField("leader_epoch") else None,
@@ -262,4 +289,23 @@ def _decode_committed_offset(data: bytes) -> CommittedOffset:
         value.commit_timestamp_ms,
         value.generation,
         tuple((some.begin, some.end) for some in value.ranges),
+    )
+
+
+def _encode_pending_offset(value: PendingOffset) -> bytes:
+    return pb.PendingOffsetValue(
+        transaction_number=value.transaction_number,
+        sequence=value.sequence,
+        rule=pb.PendingRule.ValueType(value.rule.value),
+        position=_encode_committed_offset(value.position),
+    ).SerializeToString()
+
+
+def _decode_pending_offset(data: bytes) -> PendingOffset:
+    value = pb.PendingOffsetValue.FromString(data)
+    return PendingOffset(
+        value.transaction_number,
+        value.sequence,
+        PendingRule(value.rule),
+        _decode_committed_offset(value.position),
     )

@@ -108,11 +108,22 @@ class CurrentAssignment(Struct, frozen=True):
     revoking: Partitions = NO_PARTITIONS
     # True for a static member that left temporarily.
     away: bool = False
+    # (epoch, partitions) for the partitions that the member received before its current epoch.
+    received_earlier: tuple[tuple[int, Partitions], ...] = ()
 
     @property
     def held(self) -> Partitions:
         """All partitions that no other member may use."""
         return self.assigned | self.revoking if self.revoking else self.assigned
+
+    def owned_since(self, epoch: int) -> Partitions:
+        """Return the partitions that the member has held without interruption since an epoch."""
+        if epoch == self.member_epoch:
+            return self.held
+        if epoch > self.member_epoch:
+            return NO_PARTITIONS
+        earlier = (some for received, some in self.received_earlier if received <= epoch)
+        return self.held & NO_PARTITIONS.union(*earlier)
 
 
 class CommittedOffset(Struct, frozen=True):
@@ -127,6 +138,24 @@ class CommittedOffset(Struct, frozen=True):
     generation: int = 0
     # (begin, end) after ``offset``: separate and ascending.
     ranges: tuple[tuple[int, int], ...] = ()
+
+
+class PendingRule(Enum):
+    """How a pending offset is applied; see ``PendingRule`` in ``group_record.proto``."""
+
+    ADVANCE = 0
+    REPLACE = 1
+    OVERWRITE = 2
+
+
+class PendingOffset(Struct, frozen=True):
+    """An offset that is committed if its transaction commits."""
+
+    transaction_number: int
+    # Orders the pending offsets that several producers hold for one partition.
+    sequence: int
+    rule: PendingRule
+    position: CommittedOffset
 
 
 class GroupMetadataRecord(Struct, frozen=True):
@@ -169,6 +198,16 @@ class CommittedOffsetRecord(Struct, frozen=True):
     value: CommittedOffset | None
 
 
+class PendingOffsetRecord(Struct, frozen=True):
+    """A transaction added an offset, or the offset is no longer pending."""
+
+    group_id: str
+    topic_id: bytes
+    partition: int
+    producer_id: int
+    value: PendingOffset | None
+
+
 class ClassicMemberRecord(Struct, frozen=True):
     """A member of a classic group joined, changed or left."""
 
@@ -191,6 +230,7 @@ Record = (
     | TargetAssignmentRecord
     | CurrentAssignmentRecord
     | CommittedOffsetRecord
+    | PendingOffsetRecord
     | ClassicMemberRecord
     | ClassicAssignmentRecord
 )

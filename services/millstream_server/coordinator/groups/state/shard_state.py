@@ -7,6 +7,7 @@ from millstream_server.coordinator.groups.state.records import (
     CurrentAssignmentRecord,
     GroupMetadataRecord,
     MemberMetadataRecord,
+    PendingOffsetRecord,
     Record,
     TargetAssignmentRecord,
 )
@@ -33,6 +34,9 @@ class ShardState:
             group = self.groups[record.group_id] = Group(record.group_id)
         if isinstance(record, CommittedOffsetRecord):
             group.apply_committed_offset((record.topic_id, record.partition), record.value)
+        elif isinstance(record, PendingOffsetRecord):
+            partition = (record.topic_id, record.partition)
+            group.pending_offsets.apply(partition, record.producer_id, record.value)
         elif isinstance(record, CurrentAssignmentRecord):
             group.apply_current(record.member_id, record.value)
         elif isinstance(record, TargetAssignmentRecord):

@@ -1,0 +1,52 @@
+"""Emits the records that change a committed offset and discard the pending offsets before it.
+
+The newest change of an offset wins, as in Kafka. So a transaction that commits later does not undo
+a reset, a deletion or a commit that arrived after the transaction had added its offset.
+
+The tombstones of the pending offsets come last. If the log ends before them, the change was never
+acknowledged, and it counts as older than the pending offsets.
+"""
+
+from collections.abc import Callable, Iterable
+
+from millstream_server.coordinator.groups.state.changes import Changes
+from millstream_server.coordinator.groups.state.committed_offsets import end_of
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.records import (
+    CommittedOffset,
+    CommittedOffsetRecord,
+    Partition,
+    PendingOffset,
+    PendingOffsetRecord,
+)
+
+
+def discard_pending(
+    group: Group,
+    partition: Partition,
+    changes: Changes,
+    is_outdated: Callable[[PendingOffset], bool] = lambda _: True,
+) -> None:
+    """Discard the outdated pending offsets of a partition."""
+    for producer_id, pending in sorted(group.pending_offsets.of_partition(partition).items()):
+        if is_outdated(pending):
+            changes.emit(PendingOffsetRecord(group.group_id, *partition, producer_id, None))
+
+
+def covers(committed: CommittedOffset | None, pending: PendingOffset) -> bool:
+    """Return True if a committed offset has reached a pending offset. A commit that can only
+    advance the offset discards only such pending offsets."""
+    return committed is not None and end_of(pending.position) <= committed.offset
+
+
+def delete_offsets(group: Group, partitions: Iterable[Partition], changes: Changes) -> None:
+    """Delete the committed and the pending offsets of these partitions."""
+    for partition in partitions:
+        if partition in group.committed_offsets:
+            changes.emit(CommittedOffsetRecord(group.group_id, *partition, None))
+        discard_pending(group, partition, changes)
+
+
+def partitions_with_offsets(group: Group) -> list[Partition]:
+    """Return the partitions that have a committed or a pending offset."""
+    return list(dict.fromkeys((*group.committed_offsets, *group.pending_offsets.partitions)))

@@ -1,0 +1,80 @@
+"""Connects groups to transactions: commits join their transaction, and `PendingOffsetsService`
+receives the outcomes."""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeVar
+
+from millstream.v1 import errors_pb2
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import transaction_services_pb2 as pb
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.transaction_offsets import JoinedCommit, Outcome
+from millstream_server.coordinator.groups.state.changes import Result
+from millstream_server.coordinator.serving.group_shards import GroupShards
+from millstream_server.coordinator.shards.state_machine import Moment
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+
+T = TypeVar("T")
+# Returns the number of the transaction, like ``TransactionCoordinators.join``.
+Join = Callable[[pb.JoinTransactionRequest], Awaitable[int]]
+CommitHandler = Callable[[JoinedCommit, GroupShard, Moment], Result[T]]
+
+
+class TransactionCommits:
+    """Serves the transactions' offsets for the groups of this node. All methods raise
+    ServiceError."""
+
+    def __init__(self, shards: GroupShards, join: Join) -> None:
+        self._shards = shards
+        self._join = join
+
+    async def commit(self, request: pb.JoinTransactionRequest, handler: CommitHandler[T]) -> T:
+        """Join a transaction with a group, and then run the handler that adds the offsets."""
+        group_id = request.group_id
+        shard = self._shards.of_group(group_id)
+        if not self._shards.serves(group_id):
+            raise ServiceError(Reason.COORDINATOR_LOADING, "the group is being loaded")
+        with shard.core.transactions.watching(group_id, request.producer.producer_id) as watch:
+            number = await self._number(request)
+            return await shard.call(partial(handler, JoinedCommit(watch, number)))
+
+    async def end(self, group_id: str, outcome: pb.TransactionOutcome) -> None:
+        """Commit or discard the pending offsets of a transaction."""
+        decided = Outcome(outcome.producer_id, outcome.number, outcome.committed)
+        await self._shards.of_group(group_id).call(
+            lambda core, now: core.transactions.end(group_id, decided, now), essential=True
+        )
+
+    async def end_pending_offsets(
+        self, request: pb.EndPendingOffsetsRequest, caller: Caller
+    ) -> pb.EndPendingOffsetsResponse:
+        """Serve `EndPendingOffsets`."""
+        await self.end(request.group_id, request.outcome)
+        return pb.EndPendingOffsetsResponse()
+
+    async def _number(self, request: pb.JoinTransactionRequest) -> int:
+        try:
+            return await self._join(request)
+        except ServiceError as error:
+            if error.reason.retry == errors_pb2.RETRY_ADVICE_NEVER and not error.indeterminate:
+                raise
+            # No offset was stored, and the client has found the right group coordinator. Every
+            # client retries after this error, whatever its version.
+            raise ServiceError(
+                Reason.COORDINATOR_LOADING,
+                f"the transaction coordinator could not confirm the transaction: {error.message}",
+            ) from None
+
+
+PENDING_OFFSETS_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["PendingOffsetsService"],
+    Row(
+        "EndPendingOffsets",
+        TransactionCommits.end_pending_offsets,
+        Operation.CLUSTER_ACTION,
+        always(CLUSTER),
+    ),
+)
