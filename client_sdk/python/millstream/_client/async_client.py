@@ -253,7 +253,7 @@ class AsyncClient:
         The call goes to ``address``, or to the result of ``address_of()`` before each attempt, or
         to any broker. ``timeout_ms`` (default.api.timeout.ms by default) includes all retries.
         """
-        attempts, restores = self._attempts(timeout_ms), self.cluster.restores
+        attempts, restores = self.attempts(timeout_ms), self.cluster.restores
         while True:
             self.check_usable()
             target = address or (address_of or self.addresses.current)()
@@ -316,7 +316,8 @@ class AsyncClient:
             del self._calls[limit]
             limit.reschedule(asyncio.get_running_loop().time())
 
-    def _attempts(self, timeout_ms: int | None) -> Attempts:
+    def attempts(self, timeout_ms: int | None) -> Attempts:
+        """Return the retry limits of a new call. The default is default.api.timeout.ms."""
         limit_ms = self.config.default_api_timeout_ms if timeout_ms is None else timeout_ms
         return Attempts(
             deadline_ms=self.now_ms() + limit_ms,
@@ -349,7 +350,7 @@ class AsyncClient:
         self, group_id: str, method: Method[Q, R], request: Q, *, timeout_ms: int | None = None
     ) -> R:
         """Make a unary call to the group's coordinator, and look it up again if it has moved."""
-        attempts, restores = self._attempts(timeout_ms), self.cluster.restores
+        attempts, restores = self.attempts(timeout_ms), self.cluster.restores
         while True:
             self.check_usable()
             left_ms = attempts.timeout_ms(self.now_ms(), self.config.request_timeout_ms)

@@ -247,6 +247,14 @@ class ProducerConfig(ClientConfig):
         "another.",
         choices=("consistent_random", "murmur2_random"),
     )
+    transactional_id: str = key(
+        "",
+        "Names the producer across its restarts, and makes it send only in transactions. Empty: no "
+        "transactions.",
+    )
+    transaction_timeout_ms: int = key(
+        60_000, "The coordinator aborts a transaction that is open for this long.", minimum=1
+    )
     key_serializer: Callable[[Any], bytes] | None = field(
         default=None, metadata=callable_key("Called with each key; returns bytes.")
     )
@@ -263,6 +271,12 @@ class ProducerConfig(ClientConfig):
         """Check that the settings are consistent. Raises InvalidConfigError."""
         # Slotted dataclasses break super() without arguments.
         ClientConfig.validate(self)
+        if self.transactional_id and not self.idempotent:
+            raise InvalidConfigError("transactional.id needs acks=all and enable.idempotence=true")
+        if not is_utf8(self.transactional_id) or len(self.transactional_id.encode()) > 32_767:
+            raise InvalidConfigError("transactional.id must be at most 32,767 bytes of UTF-8")
+        if self.transaction_timeout_ms >= 1 << 31:
+            raise InvalidConfigError("transaction.timeout.ms must be less than 2,147,483,648")
         if self.idempotent and self.acks != -1:
             raise InvalidConfigError("enable.idempotence=true needs acks=all")
         if self.idempotent and self.max_in_flight_requests_per_connection > 5:
@@ -297,8 +311,9 @@ class ConsumerConfig(ClientConfig):
     enable_auto_commit: bool = key(True, "Commit positions regularly and at close.")
     auto_commit_interval_ms: int = key(5_000, "Time between automatic commits.", minimum=1)
     isolation_level: str = key(
-        "read_uncommitted",
-        "Both values mean the same, because there are no transactions yet.",
+        "read_committed",
+        "With read_committed, the consumer skips aborted transactions and waits for open ones. "
+        "With read_uncommitted, it receives their records too.",
         choices=("read_uncommitted", "read_committed"),
         lower=True,
     )

@@ -54,7 +54,6 @@ def callable_key(documentation: str) -> dict[str, Any]:
 
 
 _SASL = "{} is not supported: use username and password, token, token.file or token.callback"
-_TRANSACTIONS = "{} is not supported: Millstream has no transactions yet"
 _JKS = "{} has no meaning here: use PEM files with ssl.ca.location and ssl.certificate.location"
 _UNSUPPORTED: tuple[tuple[str, str], ...] = (
     ("api.version.request", "{} has no meaning here: the protocol needs no version probing"),
@@ -63,7 +62,6 @@ _UNSUPPORTED: tuple[tuple[str, str], ...] = (
     ("broker.version.fallback", "{} has no meaning here: the protocol needs no version probing"),
     ("security.providers", _SASL),
     ("sasl.", _SASL),
-    ("transaction", _TRANSACTIONS),
     ("ssl.truststore.", _JKS),
     ("ssl.keystore.", _JKS),
     ("ssl.key.password", "{} is not supported: use a private key that is not encrypted"),
@@ -95,9 +93,7 @@ _UNSUPPORTED: tuple[tuple[str, str], ...] = (
 def unsupported_reason(dotted_name: str) -> str | None:
     """Return why a Kafka setting is not supported, or None if it is not a known Kafka setting."""
     for prefix, reason in _UNSUPPORTED:
-        if dotted_name == prefix or (
-            dotted_name.startswith(prefix) and (prefix.endswith(".") or prefix == "transaction")
-        ):
+        if dotted_name == prefix or (prefix.endswith(".") and dotted_name.startswith(prefix)):
             return reason.format(dotted_name)
     return None
 

@@ -21,6 +21,12 @@ class Message(Protocol):
 Q = TypeVar("Q", bound=Message)
 R = TypeVar("R", bound=Message)
 
+_WITH_HISTORY = (
+    group.CommitOffsetsRequest,
+    group.CommitTransactionOffsetsRequest,
+    transaction.EndTransactionRequest,
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Method(Generic[Q, R]):
@@ -37,9 +43,9 @@ class Method(Generic[Q, R]):
 
     @property
     def needs_history(self) -> bool:
-        """True if its requests hold a session id or offsets, which a restore invalidates."""
+        """True if its requests hold a session id, an epoch or offsets, which a restore voids."""
         fields = self.request.DESCRIPTOR.fields_by_name  # type: ignore[attr-defined]
-        return "request_id" in fields or self.request is group.CommitOffsetsRequest
+        return "request_id" in fields or self.request in _WITH_HISTORY
 
 
 def _broker(name: str) -> str:

@@ -59,6 +59,8 @@ class ProducerOptions(ClientOptions, total=False):
     compression_type: str
     delivery_timeout_ms: int
     partitioner: str
+    transactional_id: str
+    transaction_timeout_ms: int
     key_serializer: Callable[[Any], Any] | None
     value_serializer: Callable[[Any], Any] | None
     compression_codec: str

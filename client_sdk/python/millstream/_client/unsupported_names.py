@@ -3,7 +3,6 @@
 from typing import Any, NoReturn
 
 _CONFLUENT = "millstream.compat.confluent also supports this method"
-_TRANSACTIONS = "Millstream has no transactions yet"
 
 
 class UnsupportedName:
@@ -29,17 +28,17 @@ class UnsupportedName:
 class UnsupportedProducerNames:
     """Methods that the producers of other Kafka clients have."""
 
-    abort_transaction = UnsupportedName(_TRANSACTIONS)
-    begin_transaction = UnsupportedName(_TRANSACTIONS)
-    commit_transaction = UnsupportedName(_TRANSACTIONS)
-    init_transactions = UnsupportedName(_TRANSACTIONS)
     list_topics = UnsupportedName(f"call Admin.list_topics(); {_CONFLUENT}")
+    send_offsets_to_transaction = UnsupportedName(f"call send_offsets(consumer); {_CONFLUENT}")
 
 
 class UnsupportedConsumerNames:
     """Methods that the consumers of other Kafka clients have."""
 
     commit_async = UnsupportedName("call commit(asynchronous=True)")
+    consumer_group_metadata = UnsupportedName(
+        f"pass the consumer to Producer.send_offsets(); {_CONFLUENT}"
+    )
     get_watermark_offsets = UnsupportedName(
         f"call beginning_offsets() and end_offsets(); {_CONFLUENT}"
     )

@@ -18,6 +18,7 @@ from millstream._client.malloc import tune_malloc
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random, is_denial
+from millstream._client.transaction_input import GroupOffsets, OffsetsInput
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._consumer.arguments import milliseconds, topics_and_config
 from millstream._consumer.commits import warn_of_failures
@@ -27,6 +28,7 @@ from millstream._consumer.driver import Driver
 from millstream._consumer.offset_lookups import EARLIEST, LATEST
 from millstream._consumer.offset_queries import OffsetQueries, committed_request, read_committed
 from millstream._consumer.subscription import RebalanceEvent, parse_subscription
+from millstream._consumer.transactions import check_config
 from millstream._consumer.waiters import Waiters
 from millstream._errors import InvalidRequestError, MillstreamError, TimedOutError, UnavailableError
 from millstream._errors.status import from_reason
@@ -37,8 +39,6 @@ from millstream._group.commits import CommitTicket
 from millstream.v1 import broker_service_pb2
 
 T = TypeVar("T")
-# An offset may be given with metadata, as (offset, metadata).
-OffsetsInput = Mapping[TopicPartition, "int | OffsetAndMetadata | tuple[int, str]"]
 _LEAVE_MS_MAX = 5_000
 # How often a consumer that always has records yields to other tasks and checks its session.
 YIELD_INTERVAL_S = 0.01
@@ -515,12 +515,15 @@ class AsyncConsumer(UnsupportedConsumerNames):
         return self._core.partition(partition).high_watermark
 
     def lag(self, partition: TopicPartition) -> int | None:
-        """Return the distance from the position to the high watermark, or None if unknown."""
+        """Return the distance from the position to the end offset, or None if it is unknown.
+
+        With read_committed, the end offset is the last stable offset.
+        """
         self._core.delivery.update_position()
         found = self._core.partition(partition)
-        if found.high_watermark is None or found.position is None:
+        if found.readable_end is None or found.position is None:
             return None
-        return max(0, found.high_watermark - found.position.offset)
+        return max(0, found.readable_end - found.position.offset)
 
     # --- queries and commits --------------------------------------------------------------------
 
@@ -614,7 +617,11 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def end_offsets(
         self, partitions: Iterable[TopicPartition], *, timeout_ms: int | None = None
     ) -> dict[TopicPartition, int]:
-        """Return each partition's high watermark: the offset after its last readable record."""
+        """Return the offset up to which each partition can be read.
+
+        This is the high watermark, or with read_committed the last stable offset. The offsets
+        before it may hold no records, so compare it with ``position`` to detect the end.
+        """
         queries = OffsetQueries(dict.fromkeys(partitions, LATEST))
         return (await self._look_up(queries, timeout_ms)).offsets()
 
@@ -655,6 +662,32 @@ class AsyncConsumer(UnsupportedConsumerNames):
         if isinstance(partition.failure, MillstreamError):
             raise partition.failure
         return None if partition.position is None else partition.position.offset
+
+    # --- for transactional producers; see TransactionInput ----------------------------------------
+
+    def _attach_to_producer(self, last_abort: int) -> None:
+        check_config(self._config)
+        self._core.delivery.update_position()
+        self._core.transaction_offsets.attached(last_abort)
+
+    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
+        core = self._core
+        if self._started:
+            self._client.check_usable()
+        core.delivery.update_position()
+        taken = core.transaction_offsets.take(_as_offsets(offsets), in_poll=core.group.polling)
+        return core.group_offsets(taken)
+
+    def _group_offsets(self, offsets: OffsetsInput) -> GroupOffsets:
+        """Like ``_take_offsets``, for an application that rewinds the consumer itself."""
+        check_config(self._config)
+        return self._core.group_offsets(_as_offsets(offsets) or {})
+
+    def _rewind(self) -> None:
+        if self._started:
+            self._client.check_usable()
+            self._core.rewind(self._now_ms())
+            self._pump()
 
     # --- waiting ----------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from millstream._client.cluster import ClusterCache, ClusterChange
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
+from millstream._client.transaction_input import GroupOffsets, next_moment
 from millstream._consumer.commits import AutoCommit, Commits
 from millstream._consumer.delivery import Delivery
 from millstream._consumer.denials import Denials, MissingTopics
@@ -31,11 +32,13 @@ from millstream._consumer.offset_lookups import EARLIEST, OffsetLookups
 from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.starting_offsets import StartingOffsets
 from millstream._consumer.subscription import Change, Mode, RebalanceEvent, Subscription
+from millstream._consumer.transactions import TransactionOffsets
 from millstream._errors import (
     InvalidCommitOffsetError,
     InvalidRequestError,
     MillstreamError,
     OffsetOutOfRangeError,
+    TransactionAbortedError,
     UnknownMemberError,
     UnknownPartitionError,
 )
@@ -45,7 +48,7 @@ from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.nearest import Source, choose_source
 from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
 from millstream._fetch.session import FetchLimits, FetchSession
-from millstream._group.commits import CommitTicket
+from millstream._group.commits import CommitTicket, OffsetsToCommit, offset_messages
 from millstream._group.session import GroupSession
 from millstream._group.types import (
     Assigned,
@@ -76,6 +79,7 @@ class ConsumerCore:
     ) -> None:
         self.config = config
         self.subscription = Subscription()
+        read_committed = config.isolation_level == "read_committed"
         self.fetcher = Fetcher(
             FetchLimits(
                 window_bytes=config.fetch_max_bytes,
@@ -83,6 +87,7 @@ class ConsumerCore:
                 bytes_min=config.fetch_min_bytes,
                 wait_ms_max=config.fetch_max_wait_ms,
                 rack=config.client_rack,
+                read_committed=read_committed,
             ),
             make_error,
             check_crcs=config.check_crcs,
@@ -90,7 +95,12 @@ class ConsumerCore:
             deserializers=Deserializers(config.key_deserializer, config.value_deserializer),
         )
         self.delivery = Delivery(self.fetcher)
-        self.lookups = OffsetLookups(make_error, config.retry_backoff_ms, config.request_timeout_ms)
+        self.lookups = OffsetLookups(
+            make_error,
+            config.retry_backoff_ms,
+            config.request_timeout_ms,
+            read_committed=read_committed,
+        )
         self.starting_offsets = StartingOffsets(
             self.fetcher,
             self.lookups,
@@ -102,6 +112,7 @@ class ConsumerCore:
         self.group = GroupSession(group_config(config), make_error)
         self.commits = Commits(self.fetcher, self.group, config, make_error)
         self.auto_commit = AutoCommit(self.commits, self.fetcher, config)
+        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions)
         # Set when the consumer cannot continue in its group.
         self.fatal: MillstreamError | None = None
         self._cluster = cluster
@@ -191,6 +202,7 @@ class ConsumerCore:
             self.delivery.forget(name)
             self.starting_offsets.forget(name)
             if name in self.fetcher.partitions:
+                self.transaction_offsets.partition_ended(self.fetcher.partitions[name])
                 self.fetcher.unassign(name)
             self.rebalance_events.forget(name)
         self._changed = True
@@ -332,6 +344,7 @@ class ConsumerCore:
         partition = self.partition(name)
         self.delivery.withdraw((partition.name,))
         self.starting_offsets.forget(partition.name)
+        self.transaction_offsets.rewound = False
         partition.seeks += 1
         partition.generation = None  # the group's offsets may have been reset
         self.fetcher.seek(partition, position)
@@ -343,6 +356,7 @@ class ConsumerCore:
         """
         partition = self.partition(name)
         self.delivery.withdraw((partition.name,))
+        self.transaction_offsets.rewound = False
         if position is None:
             partition.seeks += 1
             self.fetcher.seek(partition, None)
@@ -384,19 +398,60 @@ class ConsumerCore:
                 "again"
             )
         chosen = self.commits.consumed_offsets() if offsets is None else offsets
+        ticket = self.commits.commit(
+            self._with_topic_ids(chosen), self._is_member, now_ms, deadline_ms
+        )
+        self._changed = True
+        return ticket
+
+    def _with_topic_ids(
+        self, offsets: Mapping[TopicPartition, OffsetAndMetadata]
+    ) -> OffsetsToCommit:
         known = {}
-        for name, offset in chosen.items():
+        for name, offset in offsets.items():
             partition = self.fetcher.partitions.get(name)
             topic = self._cluster.topics.get(name.topic)
             topic_id = partition.topic_id if partition else topic.topic_id if topic else b""
             known[name] = (topic_id, offset)
-        ticket = self.commits.commit(known, self._is_member, now_ms, deadline_ms)
-        self._changed = True
-        return ticket
+        return known
 
     @property
     def _is_member(self) -> bool:
         return self.subscription.mode is Mode.GROUP
+
+    # --- transactions ---------------------------------------------------------------------------
+
+    def group_offsets(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> GroupOffsets:
+        """Prepare offsets for a transaction. Raises TransactionAbortedError if this member does not
+        own their partitions."""
+        ticket = CommitTicket(self._with_topic_ids(offsets), 0)
+        group, known = self.group, self.fetcher.partitions
+        if not self._is_member:
+            ticket.generations = {name: known[name].generation for name in offsets if name in known}
+            return GroupOffsets(self.config.group_id, "", 0, offset_messages(ticket))
+        for name in offsets:
+            if name not in group.owned:
+                raise TransactionAbortedError(
+                    f"{name.topic}-{name.partition} is not assigned to the consumer"
+                )
+        messages = offset_messages(ticket)
+        return GroupOffsets(self.config.group_id, group.member_id, group.member_epoch, messages)
+
+    def rewind(self, now_ms: int) -> None:
+        """Return all partitions to their committed offsets, because a transaction was aborted."""
+        self.delivery.withdraw()
+        self.transaction_offsets.rewinding(in_poll=self.group.polling)
+        for partition in self.fetcher.partitions.values():
+            partition.sent = None
+            if partition.position is not None:
+                partition.seeks += 1
+                self.fetcher.seek(partition, None)
+                partition.rewinding = True
+                if not partition.revoked:
+                    self.starting_offsets.begin(partition, now_ms)
+            partition.accounted = None
+        self.delivery.mark_processed()
+        self._changed = True
 
     # --- polls ----------------------------------------------------------------------------------
 
@@ -405,6 +460,9 @@ class ConsumerCore:
         self.delivery.mark_processed()
         if not self.config.group_id:
             return
+        transactions = self.transaction_offsets
+        transactions.rewound = False
+        transactions.first_poll = transactions.first_poll or next_moment()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
         if self.auto_commit.polled(self._is_member, now_ms):

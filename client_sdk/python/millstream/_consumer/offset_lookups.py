@@ -13,6 +13,7 @@ from millstream._client.retry import DENIAL_PAUSE_MS, is_denial, pause_ms
 from millstream._consumer.effects import Call
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._errors.base import MakeError
+from millstream._fetch.session import isolation_level
 from millstream.v1 import broker_service_pb2 as pb
 
 EARLIEST = pb.Position(earliest=True)
@@ -44,7 +45,15 @@ class _Lookup:
 class OffsetLookups:
     """The offset lookups that have no result yet."""
 
-    def __init__(self, make_error: MakeError, backoff_ms: int, call_timeout_ms: int) -> None:
+    def __init__(
+        self,
+        make_error: MakeError,
+        backoff_ms: int,
+        call_timeout_ms: int,
+        *,
+        read_committed: bool = True,
+    ) -> None:
+        self._isolation_level = isolation_level(read_committed=read_committed)
         self._make_error = make_error
         self._backoff_ms = backoff_ms
         self._call_timeout_ms = call_timeout_ms
@@ -105,7 +114,8 @@ class OffsetLookups:
                     position=lookup.position,
                 )
                 for lookup in due
-            ]
+            ],
+            isolation_level=self._isolation_level,
         )
 
         def answered(

@@ -163,6 +163,7 @@ class StartingOffsets:
         request = group_coordinator_service_pb2.FetchOffsetsRequest(
             group_id=self._group_id,
             partitions=by_topic({name: one.topic_id for name, one in asked.items()}),
+            require_stable=True,
         )
 
         def answered(
@@ -201,6 +202,10 @@ class StartingOffsets:
                 continue
             committed = known.get(partition.key) or known.get(partition.name)
             partition.generation = 0 if committed is None else committed.generation
+            if committed is None and partition.rewinding and partition.origin is not None:
+                # With auto.offset.reset=latest, a reset would skip the aborted records.
+                self._fetcher.seek(partition, partition.origin)
+                continue
             if committed is None:
                 self._begin_uncommitted(partition, now_ms)
                 continue

@@ -188,6 +188,11 @@ class Consumer(UnsupportedConsumerNames):
     committed = blocking(AsyncConsumer.committed)
     committed_offsets = blocking(AsyncConsumer.committed_offsets)
 
+    _attach_to_producer = on_loop(AsyncConsumer._attach_to_producer)
+    _take_offsets = on_loop(AsyncConsumer._take_offsets)
+    _group_offsets = on_loop(AsyncConsumer._group_offsets)
+    _rewind = on_loop(AsyncConsumer._rewind)
+
     # --- reading --------------------------------------------------------------------------------
 
     def __iter__(self) -> Iterator[ConsumerRecord]:

@@ -109,7 +109,7 @@ class Fetcher:
         self._by_key.pop(partition.key, None)
         partition.topic_id = topic_id
         # The committed offset belonged to the deleted topic.
-        partition.committed = partition.generation = None
+        partition.committed = partition.generation = partition.sent = partition.origin = None
         self._by_key[partition.key] = partition
 
     def unassign(self, name: TopicPartition) -> None:
@@ -282,7 +282,9 @@ class Fetcher:
                 session.released(size)
                 self.credit_due = True
                 continue
-            partition.high_watermark = entry.high_watermark
+            partition.high_watermark = partition.readable_end = entry.high_watermark
+            if entry.HasField("last_stable_offset") and self._limits.read_committed:
+                partition.readable_end = entry.last_stable_offset
             if entry.leader_epoch > (partition.leader_epoch or 0):
                 partition.leader_epoch = entry.leader_epoch
             if batches:

@@ -138,6 +138,15 @@ class Partition:
         # How often the committed offset had been reset when this client read it, or None if the
         # client has not read it.
         self.generation: int | None = None
+        # The last offset that was added to a transaction.
+        self.sent: int | None = None
+        # The position, unless the application has received records since the last such offset.
+        self.accounted: int | None = None
+        # The last position that was set before records were read. If there is no committed offset,
+        # an aborted transaction returns here.
+        self.origin: OffsetAndEpoch | None = None
+        # True while the position is being looked up because a transaction was aborted.
+        self.rewinding = False
         self.fetched: OffsetAndEpoch | None = None
         # Counts seeks, so that the result of a lookup for an earlier seek can be ignored.
         self.seeks = 0
@@ -156,6 +165,8 @@ class Partition:
         # The position of a corrupt batch that is being fetched a second time.
         self.damaged_at: int | None = None
         self.high_watermark: int | None = None
+        # The offset at which the stream waits, which is lower while a transaction holds it back.
+        self.readable_end: int | None = None
         self.buffer: deque[Push | Chunk | Failure] = deque()
         # True while it is in the queue of partitions with buffered records.
         self.queued = False
@@ -169,6 +180,11 @@ class Partition:
     def position_epoch(self) -> int | None:
         """The leader epoch of the record before the position, or None if it is unknown."""
         return None if self.position is None else self.position.epoch
+
+    @property
+    def is_accounted(self) -> bool:
+        """True unless records were received since the last offset for a transaction."""
+        return self.accounted == (None if self.position is None else self.position.offset)
 
     @property
     def deliverable(self) -> bool:
@@ -197,6 +213,10 @@ class Partition:
 
     def set_position(self, position: OffsetAndEpoch | None) -> None:
         """Set the position. With None, it will be looked up. The buffer must be empty."""
+        if self.is_accounted:
+            self.accounted = None if position is None else position.offset
+            self.origin = position or self.origin
+        self.rewinding = False
         self.position = self.processed = self.fetched = position
         self.phase = Phase.AWAITING if position is None else Phase.FETCHING
         self.failure = None
@@ -209,6 +229,8 @@ class Partition:
         They need no processing, so auto-commit may commit them once the earlier records are
         processed.
         """
+        if self.is_accounted:
+            self.accounted = position.offset
         if self.processed == self.position:
             self.processed = position
         self.position = position

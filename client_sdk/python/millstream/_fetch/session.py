@@ -28,6 +28,13 @@ def pushed_bytes(batches: Iterable[bytes]) -> int:
     return sum([len(batch) + 1 + (len(batch).bit_length() + 6) // 7 for batch in batches])
 
 
+def isolation_level(*, read_committed: bool) -> "broker_service_pb2.IsolationLevel.ValueType":
+    """Return the value for a request. Brokers use read_committed if it is unspecified."""
+    if read_committed:
+        return broker_service_pb2.ISOLATION_LEVEL_UNSPECIFIED
+    return broker_service_pb2.ISOLATION_LEVEL_READ_UNCOMMITTED
+
+
 @dataclass(frozen=True, slots=True)
 class FetchLimits:
     """How much a broker may send to a consumer."""
@@ -42,6 +49,8 @@ class FetchLimits:
     wait_ms_max: int = 500
     # The client's rack, or empty if it is unknown (client.rack).
     rack: str = ""
+    # False if the broker also sends open and aborted transactions (isolation.level).
+    read_committed: bool = True
 
 
 class FetchSession:
@@ -152,6 +161,7 @@ class FetchSession:
                     min_bytes=limits.bytes_min,
                     max_wait_ms=limits.wait_ms_max,
                     rack=limits.rack,
+                    isolation_level=isolation_level(read_committed=limits.read_committed),
                 )
             )
         self._positions.clear()

@@ -43,6 +43,8 @@ class Accumulator:
         self.on_full: Callable[[], None] = _nothing
         # Called when the intake has been replaced.
         self.on_renewed: Callable[[], None] = _nothing
+        # For a transactional producer: raises an error unless a transaction accepts records.
+        self.check_transaction: Callable[[], None] | None = None
         self._refusal: Callable[[], MillstreamError] | None = None
         # True once the producer has stopped sending.
         self.ended = False
@@ -121,12 +123,16 @@ class Accumulator:
         """Return a topic's queues, or None if unknown. Raises the error passed to ``refuse``."""
         if self._refusal is not None:
             raise self._refusal()
+        if self.check_transaction is not None:
+            self.check_transaction()
         return self.topics.get(topic)
 
     def add(self, queue: PartitionQueue, batch: Batch) -> None:
         """Queue a batch that has its first record. Raises the error passed to ``refuse``."""
         if self._refusal is not None:
             raise self._refusal()
+        if self.check_transaction is not None:
+            self.check_transaction()
         queue.topic.used_ms = batch.created_ms
         queue.add(batch)
         # Do this last, because the sender removes empty queues from `active`.

@@ -1,7 +1,8 @@
 """``AsyncProducer``: sends records from an asyncio program."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
 from threading import get_ident
 from types import TracebackType
 from typing import Any, Self, Unpack
@@ -13,15 +14,19 @@ from millstream._client.exit_timeout import exit_timeout
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
+from millstream._client.transaction_input import OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
-from millstream._producer.at_exit import give_up_the_last, watch_exit
+from millstream._errors import InvalidTransactionStateError, MillstreamError
+from millstream._producer.at_exit import give_up_the_last, give_up_the_transaction, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
 from millstream._producer.dispatcher import Dispatcher
+from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
 from millstream._producer.record_input import check_many
+from millstream._producer.transactions import Transactions
 
 
 class AsyncProducer(UnsupportedProducerNames):
@@ -53,6 +58,8 @@ class AsyncProducer(UnsupportedProducerNames):
         self._core = ProducerCore(self._config, client.cluster, client.clock, client.random)
         self._accumulator = self._core.accumulator
         self._dispatcher = Dispatcher(self._core, client, self._done)
+        self._transactions = Transactions(self._core, client, self._dispatcher)
+        self._inputs = Inputs()
         self._accumulator.on_ready = self._schedule
         self._accumulator.on_full = self._on_full
         # The thread and event loop that started the producer. ``send`` only checks that this loop
@@ -90,17 +97,22 @@ class AsyncProducer(UnsupportedProducerNames):
         """Send all buffered records, and then disconnect.
 
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
-        default is no time limit. It is safe to call this more than once.
+        default is no time limit. An open transaction is aborted. It is safe to call this more than
+        once.
         """
         if self._client.left_behind:
             self._dispatcher.leave()
         else:
-            await self._dispatcher.close(timeout)
+            if self._transactions.in_progress:
+                self._inputs.rewind()
+            await self._transactions.close(timeout)
 
     def on_exit(self) -> None:
         """Report unsent records if the program exits without closing the producer."""
         left = sum(batch.size for batch in self._core.sender.pending())
-        if left and not self._dispatcher.closed:
+        if self._transactions.in_progress and not self._dispatcher.closed:
+            give_up_the_transaction()
+        elif left and not self._dispatcher.closed:
             give_up_the_last(left)
 
     async def __aenter__(self) -> Self:
@@ -252,6 +264,105 @@ class AsyncProducer(UnsupportedProducerNames):
         """
         self._check()
         self._dispatcher.purge(in_queue=in_queue, in_flight=in_flight)
+
+    # ---- transactions
+
+    @asynccontextmanager
+    async def transaction(self, consumer: TransactionInput | None = None) -> AsyncIterator[None]:
+        """Run an ``async with`` block as a transaction: commit it, or abort it after any exception.
+
+        With ``consumer``, the transaction also commits the offsets of all records that the
+        application has received from it, and an abort makes the consumer deliver them again.
+
+        Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
+        then been aborted. After TransactionAbortedError, continue with the next transaction.
+        """
+        self._transactions.check()
+        if consumer is not None:
+            self._inputs.attach(consumer)
+        try:
+            await self.begin_transaction()
+        except InvalidTransactionStateError:
+            raise  # The consumer's records may belong to the transaction that is open.
+        except BaseException:
+            self._inputs.rewind()
+            raise
+        try:
+            yield
+            if consumer is not None:
+                await self.send_offsets(consumer)
+            await self.commit_transaction()
+        except BaseException as error:
+            try:
+                await self.abort_transaction(
+                    exit_timeout(error) or self._config.request_timeout_ms / 1000
+                )
+            except MillstreamError as failure:
+                if failure.code != getattr(error, "code", None):
+                    error.add_note(f"while aborting the transaction: {failure}")
+            raise
+
+    async def init_transactions(self) -> None:
+        """Fence earlier producers with this transactional.id, and abort their open transaction.
+
+        The first transaction does this too. Call it before reading from a consumer, which would
+        otherwise wait for the offsets that a crashed producer has left pending. Raises
+        InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
+        transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
+        """
+        self._client.check_usable()
+        await self._transactions.init()
+
+    async def begin_transaction(self) -> None:
+        """Open a transaction, which all records belong to until it is committed or aborted.
+
+        Raises the errors of ``init_transactions``, ProducerFencedError, or
+        InvalidTransactionStateError if a transaction is open.
+        """
+        self._client.check_usable()
+        await self._transactions.begin()
+
+    async def send_offsets(
+        self, consumer: TransactionInput, offsets: OffsetsInput | None = None
+    ) -> None:
+        """Commit a consumer's offsets together with the open transaction.
+
+        The default is the offsets after all records that the application has received. From now on,
+        every abort returns the consumer to its committed offsets. The consumer needs group.id and
+        enable.auto.commit=false. After any error, the transaction can only be aborted.
+        """
+        self._client.check_usable()
+        self._transactions.check_open()
+        try:
+            self._inputs.attach(consumer)
+            await self._transactions.send_offsets(consumer._take_offsets(offsets))
+        except BaseException as error:
+            self._transactions.fail(error)
+            raise
+
+    async def commit_transaction(self, timeout: float | None = None) -> None:
+        """Send the transaction's records, and commit them if all were acknowledged.
+
+        This retries until the outcome is known. After ``timeout`` seconds it raises TimedOutError,
+        while the commit continues: call it again to keep waiting. After an ``abortable`` error,
+        call ``abort_transaction``. After a ``fatal`` error, close the producer. The transaction may
+        then have been committed only if the error is also ``indeterminate``.
+        """
+        self._client.check_usable()
+        await self._transactions.commit(timeout)
+
+    async def abort_transaction(self, timeout: float | None = None) -> None:
+        """Abort the open transaction, if there is one, and rewind the consumers of this producer.
+
+        Unacknowledged records fail immediately. After ``timeout`` seconds this raises
+        TimedOutError, while the abort continues. Raises ProducerFencedError, or
+        InvalidTransactionStateError if an interrupted commit has succeeded.
+        """
+        self._inputs.rewind()
+        self._client.check_usable()
+        await self._transactions.abort(timeout)
+
+    # ---- waiting
 
     def _check(self) -> None:
         """Raise an error if the producer is unusable or belongs to another event loop."""

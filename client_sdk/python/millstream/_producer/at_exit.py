@@ -70,3 +70,17 @@ def give_up_the_last(left: int) -> None:
         "an async with statement",
         left,
     )
+
+
+def abort_the_last(abort: Callable[[float], None]) -> None:
+    """Abort the transaction that is still open at exit, and log a warning."""
+    _log.warning("the program is exiting with an open transaction; aborting it")
+    abort(_STANDSTILL_S)
+
+
+def give_up_the_transaction() -> None:
+    """Log that the open transaction can no longer be aborted."""
+    _log.error(
+        "the event loop stopped with an open transaction, which holds back consumers until "
+        "transaction.timeout.ms; close the producer, or use it in an async with statement"
+    )

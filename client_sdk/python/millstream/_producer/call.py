@@ -7,6 +7,7 @@ from millstream._producer.batch import Batch
 from millstream._producer.partition_queue import PartitionQueue
 from millstream._producer.wire import encode_produce_request
 from millstream.record import build_batch
+from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 
 # After this epoch a new producer id is used.
 PRODUCER_EPOCH_MAX = 32_767
@@ -46,21 +47,25 @@ class ProduceCall:
         self.entries.append((queue, batch))
         self.bytes += batch.bytes
 
-    def encode(self, acks: int, timeout_ms: int, codec: int) -> bytes:
+    def encode(self, acks: int, timeout_ms: int, codec: int, transactional_id: str = "") -> bytes:
         """Encode the request. This needs no lock, since no other thread uses a batch in flight."""
         producer_id, epoch = self._producer
         entries = []
-        for queue, batch in self.entries:
+        transactional = ATTRIBUTE_TRANSACTIONAL if transactional_id else 0
+        # A batch that has failed since it was added has no records anymore.
+        for queue, batch in self.waiting.values():
             batch.encode(codec)
             data = build_batch(
                 batch.payload,
                 record_count=batch.count,
                 base_timestamp_ms=batch.timestamps[0][1],
                 max_timestamp_ms=max(map(_TIMESTAMP, batch.timestamps)),
-                attributes=batch.attributes,
+                attributes=batch.attributes | transactional,
                 producer_id=producer_id,
                 producer_epoch=epoch,
                 base_sequence=batch.base_sequence if producer_id else 0,
             )
             entries.append((queue.topic.info.topic_id, queue.number, queue.leader_epoch, data))
-        return encode_produce_request(self.correlation_id, acks, timeout_ms, entries)
+        return encode_produce_request(
+            self.correlation_id, acks, timeout_ms, entries, transactional_id
+        )

@@ -202,6 +202,12 @@ class Dispatcher:
         self.memory_freed()
         self.schedule()
 
+    def drop_transaction(self) -> None:
+        """Fail the batches of a transaction that is being aborted, without waiting for brokers."""
+        waiting = self._sender.drop_transaction()
+        self._end_streams(waiting, UnavailableError, "the transaction was aborted")
+        self.memory_freed()
+
     def memory_freed(self) -> None:
         """Wake the calls that wait for buffer.memory."""
         self._memory_freed.set()
@@ -283,7 +289,9 @@ class Dispatcher:
         stream = self._streams[node_id] = ProduceStream(
             self._client,
             self._client.cluster.nodes[node_id].address,
-            encode=methodcaller("encode", core.acks, core.wait_ms, core.codec),
+            encode=methodcaller(
+                "encode", core.acks, core.wait_ms, core.codec, core.config.transactional_id
+            ),
             on_written=self._written if core.config.acks == 0 else None,
             on_response=partial(self._on_response, node_id),
             on_broken=lambda stream, error: self._on_broken(node_id, stream, error),

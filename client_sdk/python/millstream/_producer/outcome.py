@@ -6,6 +6,7 @@ from millstream._errors import (
     InvalidProducerEpochError,
     MillstreamError,
     OutOfOrderSequenceError,
+    ProducerFencedError,
     RecordTooLargeError,
     UnknownProducerError,
 )
@@ -37,6 +38,7 @@ def outcome_of(
     idempotent: bool,
     retries_max: int,
     restore_possible: bool,
+    transactional: bool = False,
 ) -> Outcome:
     """Decide what to do with the batch. ``batch.indeterminate`` must already include this attempt.
 
@@ -45,12 +47,17 @@ def outcome_of(
     """
     if batch.abandoned:
         return Outcome.FAIL
-    if isinstance(error, InvalidProducerEpochError):
+    if isinstance(error, ProducerFencedError):
         return Outcome.FATAL
+    if isinstance(error, InvalidProducerEpochError):
+        # A transaction's timeout also raises the epoch. The abort shows whether it was a fencing.
+        return Outcome.FAIL if transactional else Outcome.FATAL
     if idempotent and isinstance(error, SEQUENCE_ERRORS):
         if any(not before.needs_new_epoch for before in earlier):
             # An earlier batch must be appended first. This batch is then in sequence.
             return Outcome.RETRY
+        if transactional:
+            return Outcome.FAIL  # Only the coordinator may start a new epoch.
         if not batch.indeterminate:
             return Outcome.AWAIT_NEW_EPOCH
         # An attempt may have been appended, so sending it under a new epoch could write it twice,

@@ -17,6 +17,9 @@ After a restore of the cluster, batches go to the topic with the same name, and 
 begins with a new producer id. A sequence error then proves that the restored log does not contain
 the batch.
 
+A transactional producer never starts an epoch itself. A batch that fails dooms its transaction, and
+the abort brings the next epoch.
+
 This module does no I/O, and receives the time in milliseconds as an argument. It is not
 thread-safe.
 """
@@ -30,6 +33,7 @@ from millstream._client.retry import Backoff, Random
 from millstream._errors import (
     MillstreamError,
     PermissionDeniedError,
+    ProducerFencedError,
     PurgedError,
     ThrottledError,
     TimedOutError,
@@ -42,6 +46,7 @@ from millstream._producer.batch import Batch, Durability
 from millstream._producer.call import PRODUCER_EPOCH_MAX, ProduceCall, ProducerIdentity
 from millstream._producer.outcome import SEQUENCE_ERRORS, Outcome, outcome_of
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
+from millstream._producer.transaction_state import TransactionState, copy_of
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.v1 import broker_service_pb2, errors_pb2
 
@@ -82,6 +87,12 @@ class Sender:
         # Nodes whose stream goes to a former address. They get no requests until it is closed.
         self.moved: set[int] = set()
         self.identity = ProducerIdentity()
+        # The current transaction, or None for a producer without a transactional id.
+        self.transaction = TransactionState() if config.transactional_id else None
+        if self.transaction is not None:
+            accumulator.check_transaction = self.transaction.check_send
+        # True if the producer allocates its own id and starts its own epochs.
+        self._owns_epochs = config.idempotent and self.transaction is None
         # True if a new producer epoch must begin before any new batch is sent.
         self.new_epoch_due = False
         self._new_id_due = False
@@ -103,7 +114,7 @@ class Sender:
     @property
     def needs_producer_id(self) -> bool:
         """True if records wait for a producer id to be allocated."""
-        waiting = self.identity.producer_id == 0 and self._config.idempotent
+        waiting = self.identity.producer_id == 0 and self._owns_epochs
         return waiting and bool(self._accumulator.active) and self.fatal is None
 
     def collect(self, now_ms: int) -> list[ProduceCall]:
@@ -113,12 +124,19 @@ class Sender:
             self._begin_epoch()
         if self.fatal is not None or (self.identity.producer_id == 0 and self._config.idempotent):
             return []
+        if self.transaction is not None and not self.transaction.may_send:
+            self._abandon_transaction(self.transaction)
+            return []
         calls: dict[int, list[ProduceCall]] = {}
         self._accumulator.count_freed()
         for queue in list(self._accumulator.active):
             self._collect_queue(queue, now_ms, calls)
             if not queue.in_flight:
                 self._accumulator.drop_idle(queue)
+        if self.transaction is not None:
+            self.transaction.is_used = self.transaction.is_used or any(calls.values())
+            if not self.transaction.may_send:  # a batch has failed just now
+                self._abandon_transaction(self.transaction)
         return list(chain.from_iterable(calls.values()))
 
     def _collect_queue(
@@ -299,8 +317,18 @@ class Sender:
         self._accumulator.drop_idle(queue)
         if error is not None:
             self.failed += batch.count
+            error = self._reported(batch, error)
         batch.complete(error, base_offset, append_timestamp_ms, durability)
         self.on_done(batch)
+
+    def _reported(self, batch: Batch, error: MillstreamError) -> MillstreamError:
+        """Return the error for the application, and doom the batch's transaction."""
+        if self.transaction is None:
+            return error
+        reported = self.transaction.fail(error)
+        # The commit reports the failure, so it need not be logged.
+        batch.seen = batch.seen or self.transaction.failure is not None
+        return reported
 
     def _attempt_failed(
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int
@@ -319,6 +347,7 @@ class Sender:
             idempotent=self._config.idempotent,
             retries_max=self._config.retries,
             restore_possible=self._cluster.interrupted,
+            transactional=self.transaction is not None,
         )
         if outcome is Outcome.RETRY:
             self._retry(queue, batch, error, now_ms)
@@ -349,13 +378,12 @@ class Sender:
     def _fail(self, queue: PartitionQueue, batch: Batch, error: MillstreamError) -> None:
         """Fail a batch. This leaves a gap if later batches already have sequence numbers."""
         last = bool(queue.in_flight) and queue.in_flight[-1] is batch
-        if self._config.idempotent and batch.base_sequence >= 0:
+        if self._owns_epochs and batch.base_sequence >= 0:
             if last and not batch.indeterminate:
                 queue.next_sequence = batch.base_sequence
             else:
                 self.new_epoch_due = True
-        own = type(error)(error.message, indeterminate=batch.indeterminate, details=error.details)
-        self._finish(queue, batch, own)
+        self._finish(queue, batch, copy_of(error, indeterminate=batch.indeterminate))
 
     # ---- limits
 
@@ -365,7 +393,7 @@ class Sender:
         Their sequence numbers are kept, or brokers would mistake new records for duplicates.
         """
         names = self._accumulator.forget_unused(now_ms)
-        if len(self._accumulator.sequences) > _SEQUENCES_MAX:
+        if len(self._accumulator.sequences) > _SEQUENCES_MAX and self.transaction is None:
             self._accumulator.sequences.clear()
             self.new_epoch_due = self._config.idempotent
         return names
@@ -431,7 +459,7 @@ class Sender:
         elif batch.outstanding:
             error.indeterminate = True
             batch.abandoned = True
-            batch.complete(error)
+            batch.complete(self._reported(batch, error))
         elif batch in queue.in_flight:
             self._fail(queue, batch, error)
 
@@ -453,7 +481,7 @@ class Sender:
     def fail_all(self, error: MillstreamError) -> None:
         """Fail all pending batches and every later send, because the producer cannot continue."""
         self.fatal = error
-        self._accumulator.refuse(lambda: type(error)(error.message, details=error.details))
+        self._accumulator.refuse(lambda: copy_of(error, indeterminate=False))
         self._accumulator.ended = True
         self.fail_pending(error)
 
@@ -477,8 +505,7 @@ class Sender:
         self._accumulator.close_drafts(queue)
         for batch in queue.batches():
             unsure = batch.indeterminate or batch.outstanding
-            own = type(error)(error.message, indeterminate=unsure, details=error.details)
-            self._finish(queue, batch, own)
+            self._finish(queue, batch, copy_of(error, indeterminate=unsure))
         queue.sealed.clear()
         queue.outstanding = 0
         queue.retrying = False
@@ -493,6 +520,24 @@ class Sender:
             # Batches may concurrently move from an earlier collection in this list to a later one.
             found.update(dict.fromkeys((*queue.drafts, *queue.sealed, *queue.in_flight)))
         return [batch for batch in found if not batch.done]
+
+    # ---- transactions
+
+    def _abandon_transaction(self, transaction: TransactionState) -> None:
+        """Report the batches of a transaction that cannot commit as failed."""
+        for queue in list(self._accumulator.active):
+            for batch in queue.batches():
+                if not batch.done:
+                    self.abandon(queue, batch, transaction.refusal())
+
+    def drop_transaction(self) -> list[int]:
+        """Forget all batches and sequences between two transactions, and return the nodes that have
+        requests in flight."""
+        assert self.transaction is not None
+        node_ids = sorted({call.node_id for call in self._calls.values()})
+        self.fail_pending(self.transaction.refusal())
+        self._accumulator.sequences.clear()
+        return node_ids
 
     # ---- epochs
 
@@ -550,7 +595,14 @@ class Sender:
                 self._retry_under_new_leaders(queues)
 
     def _on_restore(self) -> None:
-        self.new_epoch_due = self._new_id_due = self._config.idempotent
+        if self.transaction is not None and self.identity.producer_id:
+            # The backup may have this epoch, with only a part of its transaction.
+            self.fail_all(
+                ProducerFencedError(
+                    "the cluster was restored from a backup or emptied; create a new producer"
+                )
+            )
+        self.new_epoch_due = self._new_id_due = self._owns_epochs
         for queues in self._accumulator.topics.values():
             queues.unconfirmed, queues.missing = True, False
         for queue in tuple(self._accumulator.active):

@@ -2,8 +2,9 @@
 
 import sys
 from collections import deque
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from queue import Empty, SimpleQueue
 from threading import get_ident
 from types import TracebackType
@@ -18,17 +19,20 @@ from millstream._client.loop_thread import LoopThread
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
+from millstream._client.transaction_input import GroupOffsets, OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
-from millstream._errors import MillstreamError, TimedOutError
-from millstream._producer.at_exit import send_the_last, watch_exit
+from millstream._errors import InvalidTransactionStateError, MillstreamError, TimedOutError
+from millstream._producer.at_exit import abort_the_last, send_the_last, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
 from millstream._producer.core import ProducerCore
 from millstream._producer.dispatcher import Dispatcher
 from millstream._producer.frames import is_running
+from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.receipt import Flushed, Receipt, Receipts
 from millstream._producer.record_input import check_many
+from millstream._producer.transactions import Transactions
 
 
 class Producer(UnsupportedProducerNames):
@@ -65,6 +69,8 @@ class Producer(UnsupportedProducerNames):
         # deadlock, because a signal handler may wait while the interrupted thread holds the lock.
         self._news: SimpleQueue[None] = SimpleQueue()
         self._dispatcher = Dispatcher(self._core, client, self._done)
+        self._transactions = Transactions(self._core, client, self._dispatcher)
+        self._inputs = Inputs()
         self._accumulator.on_ready = self._accumulator.on_full = self._wake
         self._thread = thread or LoopThread()
         if thread is None:
@@ -85,9 +91,12 @@ class Producer(UnsupportedProducerNames):
         """Send all buffered records, disconnect, and call all pending callbacks.
 
         Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
-        default is no time limit. It is safe to call this more than once.
+        default is no time limit. An open transaction is aborted. It is safe to call this more than
+        once.
         """
-        self._thread.end(self._dispatcher.close(timeout))
+        if self._transactions.in_progress:
+            self._inputs.rewind()
+        self._thread.end(self._transactions.close(timeout))
         self._news.put(None)
         self._run_callbacks()
 
@@ -96,11 +105,13 @@ class Producer(UnsupportedProducerNames):
         self._due.clear()
 
     def on_exit(self) -> None:
-        """Send the buffered records if the program exits without closing the producer."""
+        """Send the buffered records, or abort the transaction, if the producer is open at exit."""
         with suppress(MillstreamError):  # The producer is no longer usable.
             self._dispatcher.check()
             left = _records(self._core.sender.pending())
-            if left:
+            if self._transactions.in_progress:
+                abort_the_last(lambda timeout: self._thread.run(self._transactions.abort(timeout)))
+            elif left:
                 self._thread.may_rest = not send_the_last(left, self.flush)
 
     def __enter__(self) -> Self:
@@ -279,6 +290,105 @@ class Producer(UnsupportedProducerNames):
     def __bool__(self) -> bool:
         """Return True. Otherwise ``__len__`` would make an idle producer false."""
         return True
+
+    # ---- transactions
+
+    @contextmanager
+    def transaction(self, consumer: TransactionInput | None = None) -> Iterator[None]:
+        """Run a ``with`` block as a transaction: commit it, or abort it after any exception.
+
+        With ``consumer``, the transaction also commits the offsets of all records that the
+        application has received from it, and an abort makes the consumer deliver them again.
+
+        Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
+        then been aborted. After TransactionAbortedError, continue with the next transaction.
+        """
+        self._transactions.check()
+        if consumer is not None:
+            self._inputs.attach(consumer)
+        try:
+            self.begin_transaction()
+        except InvalidTransactionStateError:
+            raise  # The consumer's records may belong to the transaction that is open.
+        except BaseException:
+            self._inputs.rewind()
+            raise
+        try:
+            yield
+            if consumer is not None:
+                self.send_offsets(consumer)
+            self.commit_transaction()
+        except BaseException as error:
+            try:
+                self.abort_transaction(
+                    exit_timeout(error) or self._config.request_timeout_ms / 1000
+                )
+            except MillstreamError as failure:
+                if failure.code != getattr(error, "code", None):
+                    error.add_note(f"while aborting the transaction: {failure}")
+            raise
+
+    def init_transactions(self) -> None:
+        """Fence earlier producers with this transactional.id, and abort their open transaction.
+
+        The first transaction does this too. Call it before reading from a consumer, which would
+        otherwise wait for the offsets that a crashed producer has left pending. Raises
+        InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
+        transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
+        """
+        self._thread.run(self._transactions.init())
+
+    def begin_transaction(self) -> None:
+        """Open a transaction, which all records belong to until it is committed or aborted.
+
+        Raises the errors of ``init_transactions``, ProducerFencedError, or
+        InvalidTransactionStateError if a transaction is open.
+        """
+        self._thread.run(self._transactions.begin(), self._transactions.begin_abort)
+
+    def send_offsets(self, consumer: TransactionInput, offsets: OffsetsInput | None = None) -> None:
+        """Commit a consumer's offsets together with the open transaction.
+
+        The default is the offsets after all records that the application has received. From now on,
+        every abort returns the consumer to its committed offsets. The consumer needs group.id and
+        enable.auto.commit=false. After any error, the transaction can only be aborted.
+        """
+
+        def take() -> GroupOffsets:
+            self._inputs.attach(consumer)
+            return consumer._take_offsets(offsets)
+
+        self._send_offsets(take)
+
+    def _send_offsets(self, take: Callable[[], GroupOffsets]) -> None:
+        self._transactions.check_open()
+        try:
+            self._thread.run(self._transactions.send_offsets(take()))
+        except BaseException as error:
+            self._thread.call_soon(partial(self._transactions.fail, error))
+            raise
+
+    def commit_transaction(self, timeout: float | None = None) -> None:
+        """Send the transaction's records, and commit them if all were acknowledged.
+
+        This retries until the outcome is known. After ``timeout`` seconds it raises TimedOutError,
+        while the commit continues: call it again to keep waiting. After an ``abortable`` error,
+        call ``abort_transaction``. After a ``fatal`` error, close the producer. The transaction may
+        then have been committed only if the error is also ``indeterminate``.
+        """
+        self._thread.run(self._transactions.commit(timeout))
+        self._run_callbacks()
+
+    def abort_transaction(self, timeout: float | None = None) -> None:
+        """Abort the open transaction, if there is one, and rewind the consumers of this producer.
+
+        Unacknowledged records fail immediately. After ``timeout`` seconds this raises
+        TimedOutError, while the abort continues. Raises ProducerFencedError, or
+        InvalidTransactionStateError if an interrupted commit has succeeded.
+        """
+        self._inputs.rewind()
+        self._thread.run(self._transactions.abort(timeout))
+        self._run_callbacks()
 
     # ---- waiting
 

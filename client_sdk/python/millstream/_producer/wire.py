@@ -9,6 +9,7 @@ from millstream.record.wire import encode_varint
 
 # ProduceRequest: correlation_id, acks, timeout_ms, partitions.
 _CORRELATION_ID, _ACKS, _TIMEOUT_MS, _PARTITIONS = b"\x08", b"\x10", b"\x18", b"\x22"
+_TRANSACTIONAL_ID = b"\x2a"
 # ProducePartition: topic_id, partition, leader_epoch, batches.
 _TOPIC_ID, _PARTITION, _LEADER_EPOCH, _BATCHES = b"\x0a", b"\x10", b"\x18", b"\x7a"
 
@@ -17,13 +18,20 @@ ProduceEntry = tuple[bytes, int, int, bytes]
 
 
 def encode_produce_request(
-    correlation_id: int, acks: int, timeout_ms: int, entries: list[ProduceEntry]
+    correlation_id: int,
+    acks: int,
+    timeout_ms: int,
+    entries: list[ProduceEntry],
+    transactional_id: str = "",
 ) -> bytes:
     """The serialised request."""
     out = [_CORRELATION_ID, encode_varint(correlation_id), _settings(acks, timeout_ms)]
     for topic_id, partition, leader_epoch, batch in entries:
         head = _partition_head(topic_id, partition, leader_epoch) + encode_varint(len(batch))
         out += (_PARTITIONS, encode_varint(len(head) + len(batch)), head, batch)
+    if transactional_id:
+        name = transactional_id.encode()
+        out += (_TRANSACTIONAL_ID, encode_varint(len(name)), name)
     return b"".join(out)
 
 

@@ -7,7 +7,7 @@
 
 As in confluent-kafka, messages have accessor methods (``msg.value()``), errors are values
 (``msg.error()``), and clients take a mapping of Kafka settings. A failed call raises
-``KafkaException``. Transactions and statistics are not supported.
+``KafkaException``. Statistics are not supported.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -33,7 +33,9 @@ class KafkaError:
     _ALL_BROKERS_DOWN = -187
     _TIMED_OUT = -185
     _QUEUE_FULL = -184
+    _STATE = -172
     _AUTHENTICATION = -169
+    _FENCED = -144
     UNKNOWN = -1
     OFFSET_OUT_OF_RANGE = 1
     UNKNOWN_TOPIC_OR_PART = 3
@@ -45,6 +47,8 @@ class KafkaError:
     CLUSTER_AUTHORIZATION_FAILED = 31
     TOPIC_ALREADY_EXISTS = 36
     INVALID_REQUEST = 42
+    INVALID_TRANSACTION_TIMEOUT = 50
+    TRANSACTIONAL_ID_AUTHORIZATION_FAILED = 53
 
     def __init__(self, cause: MillstreamError) -> None:
         self.cause = cause
@@ -67,6 +71,10 @@ class KafkaError:
     def fatal(self) -> bool:
         """Return True if the client can no longer be used."""
         return self.cause.fatal
+
+    def txn_requires_abort(self) -> bool:
+        """Return True if the transaction must be aborted, after which the producer can continue."""
+        return self.cause.abortable
 
     def __str__(self) -> str:
         return str(self.cause)
@@ -98,10 +106,14 @@ _CODES = {
     "TOPIC_ALREADY_EXISTS": KafkaError.TOPIC_ALREADY_EXISTS,
     "INVALID_REQUEST": KafkaError.INVALID_REQUEST,
     "UNAUTHENTICATED": KafkaError._AUTHENTICATION,
+    "PRODUCER_FENCED": KafkaError._FENCED,
+    "INVALID_TRANSACTION_STATE": KafkaError._STATE,
+    "INVALID_TRANSACTION_TIMEOUT": KafkaError.INVALID_TRANSACTION_TIMEOUT,
 }
 _DENIAL_CODES = {
     "topic": KafkaError.TOPIC_AUTHORIZATION_FAILED,
     "group": KafkaError.GROUP_AUTHORIZATION_FAILED,
+    "transactional_id": KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
 }
 
 
@@ -279,6 +291,45 @@ class Producer:
         with _as_kafka():
             self._client.purge(in_queue=in_queue, in_flight=in_flight)
 
+    def init_transactions(self, timeout: float = -1) -> None:
+        """Fence earlier producers with this transactional.id.
+
+        The time limit is default.api.timeout.ms instead of ``timeout``.
+        """
+        with _as_kafka():
+            self._client.init_transactions()
+
+    def begin_transaction(self) -> None:
+        """Open a transaction."""
+        with _as_kafka():
+            self._client.begin_transaction()
+
+    def send_offsets_to_transaction(
+        self, positions: Sequence[TopicPartition], group_metadata: "Consumer", timeout: float = -1
+    ) -> None:
+        """Commit offsets together with the transaction. Negative offsets are ignored.
+
+        ``group_metadata`` is the result of ``Consumer.consumer_group_metadata``. The time limit is
+        default.api.timeout.ms instead of ``timeout``.
+        """
+        offsets = {
+            one.place: OffsetAndMetadata(one.offset, one.metadata or "")
+            for one in positions
+            if one.offset >= 0
+        }
+        with _as_kafka():
+            self._client._send_offsets(lambda: group_metadata._client._group_offsets(offsets))
+
+    def commit_transaction(self, timeout: float = -1) -> None:
+        """Deliver the transaction's records, and commit it."""
+        with _as_kafka():
+            self._client.commit_transaction(_s(timeout))
+
+    def abort_transaction(self, timeout: float = -1) -> None:
+        """Abort the transaction. As in confluent-kafka, the application rewinds its consumer."""
+        with _as_kafka():
+            self._client.abort_transaction(_s(timeout))
+
     def list_topics(self, topic: str | None = None, timeout: float = -1) -> "ClusterMetadata":
         """Return the topics and their partitions."""
         return AdminClient(self._settings).list_topics(topic, timeout)
@@ -434,6 +485,10 @@ class Consumer:
             else TopicPartition(*place, one.offset, one.metadata)
             for place, one in found.items()
         ]
+
+    def consumer_group_metadata(self) -> Self:
+        """Return the argument for ``Producer.send_offsets_to_transaction``."""
+        return self
 
     def position(self, partitions: Sequence[TopicPartition]) -> list[TopicPartition]:
         """Return the offset of the next record to be read from each partition."""

@@ -11,6 +11,7 @@ from millstream._client.clock import Real
 from millstream._client.config import ProducerConfig
 from millstream._client.fork import watch_forks
 from millstream._client.options import ProducerOptions
+from millstream._errors import InvalidConfigError
 from millstream.logging.delivery import import_codecs
 from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
@@ -59,6 +60,8 @@ class MillstreamHandler(logging.Handler):
         **options: Unpack[ProducerOptions],
     ) -> None:
         producer = ProducerConfig.resolve(**options)  # raise a mistake here, not in the thread
+        if producer.transactional_id:
+            raise InvalidConfigError("a log handler cannot have a transactional.id")
         import_codecs(producer.compression_type)
         self._config = ShipperConfig(
             destination=Destination(topic, producer.bootstrap_servers),

@@ -63,8 +63,6 @@ def test_text_becomes_the_keys_type(key: str, value: object, want: object) -> No
         ("bootstrap.server", "a:1", "did you mean bootstrap.servers"),
         ("quite.unlike", 1, "unknown setting"),
         ("sasl.jaas.config", "x", "use username and password"),
-        ("transactional.id", "t", "no transactions"),
-        ("transaction.timeout.ms", 1, "no transactions"),
         ("api.version.request", True, "no version probing"),
         ("ssl.truststore.location", "x", "PEM"),
         ("statistics.interval.ms", 1, "not supported"),

@@ -373,8 +373,8 @@ def test_sync_a_fork_is_noticed(cluster: FakeCluster) -> None:
 
 
 def test_bad_configuration_is_refused_before_anything_starts() -> None:
-    with pytest.raises(InvalidConfigError, match="transactions"):
-        Producer({"transactional.id": "x"})
+    with pytest.raises(InvalidConfigError, match="needs acks=all"):
+        Producer({"transactional.id": "x", "acks": 1})
     with pytest.raises(InvalidConfigError, match="did you mean acks"):
         AsyncProducer(acks_="all")
 

@@ -1,0 +1,42 @@
+"""What a transactional producer needs from the consumer whose records it processes."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import count
+from typing import Protocol
+
+from millstream._client.offsets import OffsetAndMetadata, TopicPartition
+from millstream.v1.group_coordinator_service_pb2 import OffsetCommit
+
+# An offset may be given with metadata, as (offset, metadata).
+OffsetsInput = Mapping[TopicPartition, int | OffsetAndMetadata | tuple[int, str]]
+# Returns increasing numbers, which order a consumer's first poll and a producer's aborts.
+next_moment = count(1).__next__
+
+
+@dataclass(frozen=True, slots=True)
+class GroupOffsets:
+    """Offsets to commit in a transaction, and the group member that has read their records."""
+
+    group_id: str
+    # Empty for a consumer with manually assigned partitions.
+    member_id: str
+    member_epoch: int
+    offsets: list[OffsetCommit]
+
+
+class TransactionInput(Protocol):
+    """A consumer. These methods are private, because only producers call them."""
+
+    def _attach_to_producer(self, last_abort: int) -> None:
+        """Check that the consumer suits transactions. Raises InvalidConfigError.
+
+        ``last_abort`` is the moment of the producer's last abort, which did not rewind this
+        consumer.
+        """
+
+    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
+        """Return the given offsets, or those of the records that the application has received."""
+
+    def _rewind(self) -> None:
+        """Return to the committed offsets, because a transaction was aborted."""

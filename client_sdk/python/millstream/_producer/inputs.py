@@ -1,0 +1,41 @@
+"""The consumers whose records a producer processes in its transactions.
+
+The producers call this in the application's thread, because a blocking consumer waits for its own
+event loop.
+"""
+
+from contextlib import suppress
+from weakref import WeakKeyDictionary
+
+from millstream._client.transaction_input import TransactionInput, next_moment
+from millstream._errors import InvalidRequestError, MillstreamError
+
+
+class Inputs:
+    """Remembers each consumer from its first use, so that every later abort rewinds it."""
+
+    def __init__(self) -> None:
+        # A dictionary instead of a set, so that consumers are rewound in a fixed order.
+        self._consumers: WeakKeyDictionary[TransactionInput, None] = WeakKeyDictionary()
+        self._last_abort = 0
+
+    def attach(self, consumer: TransactionInput) -> None:
+        """Add a consumer. Raises InvalidRequestError or InvalidConfigError."""
+        if not hasattr(consumer, "_attach_to_producer"):
+            raise InvalidRequestError(
+                f"expected a Consumer or an AsyncConsumer, not {type(consumer).__name__}"
+            )
+        if consumer not in self._consumers:
+            consumer._attach_to_producer(self._last_abort)
+            self._consumers[consumer] = None
+
+    def rewind(self) -> None:
+        """Return all consumers to their committed offsets.
+
+        This is correct even while the outcome of a commit is unknown, because a consumer waits for
+        its pending offsets.
+        """
+        self._last_abort = next_moment()
+        for consumer in list(self._consumers):
+            with suppress(MillstreamError):  # The consumer is closed.
+                consumer._rewind()

@@ -1,0 +1,308 @@
+"""Begins, commits and aborts a producer's transactions, on the producer's event loop.
+
+A commit or an abort runs in its own task until its outcome is known. A caller that times out or is
+cancelled only stops waiting for that task, and the next call waits for it again.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+from millstream._client.async_client import AsyncClient
+from millstream._client.transaction_input import GroupOffsets
+from millstream._errors import (
+    ClientClosedError,
+    InternalServerError,
+    InvalidConfigError,
+    InvalidProducerEpochError,
+    InvalidProducerIdMappingError,
+    InvalidTransactionStateError,
+    MillstreamError,
+    ProducerFencedError,
+    TimedOutError,
+    TransactionAbortedError,
+)
+from millstream._loggers import get_logger
+from millstream._producer.call import ProducerIdentity
+from millstream._producer.core import ProducerCore
+from millstream._producer.dispatcher import Dispatcher
+from millstream._producer.transaction_calls import TransactionCalls
+from millstream._producer.transaction_state import Phase, TransactionState, copy_of
+
+_log = get_logger("millstream")
+# After these responses to an abort, the coordinator has no open transaction with this epoch.
+_EPOCH_IS_GONE = (
+    InvalidProducerEpochError,
+    InvalidProducerIdMappingError,
+    InvalidTransactionStateError,
+    TransactionAbortedError,
+)
+# The task of a commit or an abort. Its result is the error, or None after a success.
+_Ending = asyncio.Task[MillstreamError | None]
+
+
+class Transactions:
+    """The transactions of one producer. Timeouts are in seconds, and None means no limit."""
+
+    def __init__(self, core: ProducerCore, client: AsyncClient, dispatcher: Dispatcher) -> None:
+        self._config = core.config
+        self._sender = core.sender
+        self._accumulator = core.accumulator
+        self._state = core.sender.transaction or TransactionState()
+        self._client = client
+        self._dispatcher = dispatcher
+        self._calls = TransactionCalls(core.config, client)
+        self._initializing = asyncio.Lock()
+        # Keeps offsets in order, and makes a commit wait for them.
+        self._sending_offsets = asyncio.Lock()
+        # The commit whose outcome the application has not received yet.
+        self._commit: _Ending | None = None
+        self._abort: _Ending | None = None
+        # The last failure that was retried, to explain a timeout.
+        self._last_error: MillstreamError | None = None
+
+    @property
+    def in_progress(self) -> bool:
+        """True if a transaction has begun and has not ended. This is thread-safe."""
+        return self._state.phase is not Phase.IDLE
+
+    def check(self) -> None:
+        """Raise an error unless the producer can run transactions. This is thread-safe."""
+        if not self._config.transactional_id:
+            raise InvalidConfigError("transactions need the producer setting transactional.id")
+        self._dispatcher.check()
+
+    async def init(self) -> None:
+        """Take over the transactional id, unless this producer already has."""
+        self.check()
+        async with self._initializing:
+            if not self._sender.identity.producer_id:
+                self._sender.identity = await self._calls.init(None)
+
+    async def begin(self) -> None:
+        """Open a transaction, after the previous one has ended."""
+        await self.init()
+        state, limit_s = self._state, self._config.default_api_timeout_ms / 1000
+        if state.phase is Phase.ABORTING or not (self._abort is None or self._abort.done()):
+            await self._outcome(self._abort_task(), "abort", limit_s)
+        self.check()
+        if state.phase is not Phase.IDLE:
+            raise InvalidTransactionStateError(state.phase.value)
+        self._commit = self._abort = self._last_error = None
+        self._sender.drop_transaction()  # A send may have overlapped the previous commit.
+        # An aborted transaction's offsets may still be waiting for their coordinator.
+        self._sending_offsets = asyncio.Lock()
+        state.phase = Phase.OPEN
+
+    async def send_offsets(self, offsets: GroupOffsets) -> None:
+        """Add offsets to the open transaction. A failure dooms the transaction."""
+        self.check_open()
+        if not offsets.offsets:
+            return
+        identity = self._sender.identity
+        self._state.is_used = True
+        async with self._sending_offsets:
+            try:
+                await self._calls.commit_offsets(identity, offsets)
+            except BaseException as error:
+                # Fail before the lock is released, because a commit may be waiting for it.
+                if self._sender.identity is not identity:
+                    raise TransactionAbortedError("the transaction was aborted") from error
+                reported = self.fail(error)
+                if reported is error:
+                    raise
+                raise reported from reported.__cause__
+
+    def check_open(self) -> None:
+        """Raise an error unless the application may add offsets. This is thread-safe."""
+        self.check()
+        self._state.check_send()
+
+    def fail(self, error: BaseException) -> BaseException:
+        """Doom the transaction because offsets are missing, and return the error to raise."""
+        if not self._state.may_send:
+            return error
+        if not isinstance(error, MillstreamError):
+            self._doom(TransactionAbortedError("send_offsets() was interrupted"))
+            return error
+        return self._doom(error)
+
+    def _doom(self, error: MillstreamError) -> MillstreamError:
+        reported = self._state.fail(error)
+        if reported.fatal:
+            self._sender.fail_all(reported)
+        self._dispatcher.schedule()
+        return reported
+
+    # ---- committing
+
+    async def commit(self, timeout: float | None) -> None:
+        """Commit the open transaction, or keep waiting for an earlier call's commit."""
+        if self._commit is None:
+            self.check_open()
+            self._state.phase = Phase.FLUSHING
+            for queue in tuple(self._accumulator.active):
+                self._accumulator.close_drafts(queue)
+            self._commit = self._spawn(self._run_commit())
+        task = self._commit
+        error = await self._result(task, "commit", timeout)
+        if self._commit is task:
+            self._commit = None
+        if error is not None:
+            raise copy_of(error, indeterminate=error.indeterminate)
+
+    async def _run_commit(self) -> MillstreamError | None:
+        state = self._state
+        async with self._sending_offsets:
+            while state.may_send and self._sender.pending():
+                await self._dispatcher.flush(None)
+        if self._sender.fatal is not None:
+            return self._sender.fatal
+        if not state.may_send:
+            state.phase = Phase.OPEN
+            return state.refusal()
+        state.phase = Phase.COMMITTING
+        try:
+            await self._end(commit=True)
+        except MillstreamError as error:
+            return self._commit_failed(error)
+        state.reset()
+        return None
+
+    def _commit_failed(self, error: MillstreamError) -> MillstreamError:
+        self._state.phase = Phase.OPEN
+        if isinstance(error, TransactionAbortedError):
+            error.indeterminate = False  # The retry of a successful commit would have succeeded.
+        elif error.indeterminate:
+            error.fatal = True  # Nothing can reveal the outcome to this producer.
+        if not error.fatal:
+            return self._doom(error)
+        self._sender.fail_all(error)
+        return error
+
+    # ---- aborting
+
+    async def abort(self, timeout: float | None) -> None:
+        """Abort the transaction, if there is one. Raises InvalidTransactionStateError if an earlier
+        call's commit turns out to have succeeded."""
+        self.check()
+        commit = self._commit
+        if commit is None and not self.in_progress:
+            return
+        await self._outcome(self._abort_task(), "abort", timeout)
+        self._commit = None
+        if commit is not None and commit.result() is None:
+            raise InvalidTransactionStateError(
+                "the transaction cannot be aborted, because its commit has succeeded"
+            )
+
+    def begin_abort(self) -> None:
+        """Abort the transaction without waiting."""
+        if self.in_progress and not self._dispatcher.closed:
+            self._abort_task()
+
+    def _abort_task(self) -> _Ending:
+        """Return the abort in progress, or start one."""
+        if self._abort is None or self._abort.done():
+            state = self._state
+            if state.may_send:
+                self._doom(TransactionAbortedError("the application has aborted the transaction"))
+            if state.phase is Phase.OPEN:
+                state.phase = Phase.ABORTING
+            self._abort = self._spawn(self._run_abort(self._commit))
+        return self._abort
+
+    async def _run_abort(self, commit: _Ending | None) -> MillstreamError | None:
+        state = self._state
+        if commit is not None:
+            await asyncio.wait((commit,))
+        if self._sender.fatal is not None or state.phase is Phase.IDLE:
+            return self._sender.fatal
+        state.phase = Phase.ABORTING
+        # The abort starts a new epoch, so brokers reject any batch that is still in flight.
+        self._dispatcher.drop_transaction()
+        try:
+            try:
+                await self._end(commit=False)
+            except _EPOCH_IS_GONE:
+                identity = self._sender.identity
+                self._sender.identity = await self._retry(lambda: self._calls.init(identity))
+        except MillstreamError as error:
+            if isinstance(error, ProducerFencedError):
+                self._sender.fail_all(error)
+            return error
+        state.reset()
+        return None
+
+    # ---- closing
+
+    async def close(self, timeout: float | None) -> None:
+        """Abort the open transaction within ``timeout`` seconds, and close the producer.
+
+        The abort takes at most request.timeout.ms, because the coordinator would abort the
+        transaction anyway.
+        """
+        limit_s = self._config.request_timeout_ms / 1000
+        try:
+            if self.in_progress and self._sender.fatal is None and not self._dispatcher.closed:
+                if self._state.phase is Phase.OPEN and self._state.is_used:
+                    _log.warning("the producer is closing with an open transaction; aborting it")
+                with suppress(MillstreamError):
+                    await self.abort(limit_s if timeout is None else min(timeout, limit_s))
+        finally:
+            for task in (self._commit, self._abort):
+                if task is not None:
+                    task.cancel()
+            await self._dispatcher.close(0 if self.in_progress else timeout)
+
+    # ---- calls
+
+    async def _end(self, *, commit: bool) -> None:
+        """Tell the coordinator the outcome, unless it cannot know about the transaction."""
+        if self._state.is_used:
+            identity = self._sender.identity
+            self._sender.identity = await self._retry(
+                lambda: self._calls.end(identity, commit=commit)
+            )
+
+    async def _retry(self, call: Callable[[], Awaitable[ProducerIdentity]]) -> ProducerIdentity:
+        """Retry a call until the coordinator gives a final response."""
+        backoff, indeterminate = self._client.backoff(), False
+        while True:
+            try:
+                return await call()
+            except MillstreamError as error:
+                indeterminate = indeterminate or error.indeterminate
+                final = self._sender.fatal or error
+                if final.fatal or not (error.retriable or isinstance(error, InternalServerError)):
+                    raise copy_of(final, indeterminate=indeterminate) from None
+                self._last_error = error
+            await asyncio.sleep(backoff.next_ms() / 1000)
+            if self._sender.fatal is not None:
+                raise copy_of(self._sender.fatal, indeterminate=indeterminate)
+
+    def _spawn(self, coroutine: Coroutine[Any, Any, MillstreamError | None]) -> _Ending:
+        return asyncio.create_task(coroutine, name="millstream-transaction")
+
+    async def _outcome(self, task: _Ending, verb: str, timeout: float | None) -> None:
+        """Wait for a task, and raise its error."""
+        error = await self._result(task, verb, timeout)
+        if error is not None:
+            raise copy_of(error, indeterminate=error.indeterminate)
+
+    async def _result(
+        self, task: _Ending, verb: str, timeout: float | None
+    ) -> MillstreamError | None:
+        """Wait for a task and return its result. Raises TimedOutError or ClientClosedError."""
+        await asyncio.wait((task,), timeout=timeout)
+        if not task.done():
+            cause = "" if self._last_error is None else f", after {self._last_error}"
+            raise TimedOutError(
+                f"the {verb} is still in progress{cause}; call {verb}_transaction() to keep waiting"
+            )
+        if task.cancelled():
+            raise ClientClosedError(
+                f"the producer was closed during the {verb}", indeterminate=True
+            )
+        return task.result()
