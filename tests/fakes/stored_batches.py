@@ -28,19 +28,19 @@ def stored_batch(records, *, span=None, epoch=1, producer_id=0, sequence=0, code
         producer_id=producer_id,
         base_sequence=sequence,
     )
-    return _placed(data, span.start, epoch)
+    return placed(data, span.start, epoch)
 
 
 def stored_kafka_batch(records, *, epoch=1, producer_id=-1, sequence=-1, codec=0):
     sent = [Sent(value, key, time_ms, headers) for _, time_ms, key, value, headers in records]
     [taken] = taken_in(kafka_batch(sent, codec, producer_id=producer_id, sequence=sequence))
-    return _placed(taken.data, records[0][0], epoch)
+    return placed(taken.data, records[0][0], epoch)
 
 
 FORMATS = (stored_batch, stored_kafka_batch)
 
 
-def _placed(data, base_offset, epoch):
+def placed(data, base_offset, epoch):
     like = parse_header(data)._replace(base_offset=base_offset, leader_epoch=epoch)
     return placed_like(data, like)
 

@@ -19,6 +19,7 @@ from millstream_server.coordinator.groups.state.committed_offsets import LogBoun
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
 from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
+from millstream_server.coordinator.serving.next_records import NextRecords, Position
 from millstream_server.coordinator.shards.log_client import BrokerChannels
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
 from millstream_server.runtime.rpc.errors import error_of
@@ -51,6 +52,7 @@ class EndOffsets:
         self._channels = channels
         self._config = config
         self._clock = clock
+        self._next_records = NextRecords(image, channels, config.end_offset_timeout_ms)
         self._known: dict[Partition, _Known] = {}
         self._wanted: dict[int, dict[Partition, list[asyncio.Future[None]]]] = {}
         self._asking: dict[int, asyncio.Task[None]] = {}
@@ -178,13 +180,27 @@ class EndOffsets:
         known = self._known.get(partition)
         if known is None or committed.offset < 0:
             return None
-        done = sum(end - begin for begin, end in committed.ranges) if committed.ranges else 0
-        return max(0, known.bounds.end_offset - committed.offset - done)
+        start = self._next_records.offset_after(partition, committed.offset)
+        ranges = committed.ranges
+        done = sum(max(0, end - max(begin, start)) for begin, end in ranges) if ranges else 0
+        return max(0, known.bounds.end_offset - start - done)
 
     def lag_ms(self, partition: Partition, offset: int) -> int:
         """How long ago the log was first seen to have records at this offset; 0 if it has none."""
         known = self._known.get(partition)
-        return 0 if known is None else known.history.age_ms(offset, self._clock.monotonic_ms())
+        start = self._next_records.offset_after(partition, offset)
+        return 0 if known is None else known.history.age_ms(start, self._clock.monotonic_ms())
+
+    async def skip_markers(self, positions: Iterable[Position]) -> None:
+        """Exclude the markers and aborted records that directly follow these committed offsets from
+        the lag. An offset is examined only if the previous call had it too."""
+        await self._next_records.search(
+            {
+                (partition, offset): known.bounds
+                for partition, offset in positions
+                if (known := self._known.get(partition)) and 0 <= offset < known.bounds.end_offset
+            }
+        )
 
     def forget_others(self, partitions: Collection[Partition]) -> None:
         """Forget all other partitions."""

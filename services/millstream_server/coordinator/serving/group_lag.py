@@ -54,6 +54,12 @@ class GroupLags:
         of each group."""
         self._end_offsets.forget_others(self._partitions_of(self.groups()))
         await self._refresh(self.groups())
+        if self._cluster.image.transaction_shards:
+            await self._end_offsets.skip_markers(
+                (partition, committed.offset)
+                for group in self.groups()
+                for partition, committed in group.committed_offsets.items()
+            )
         # The key is the group itself, so a group that is recreated or reloaded has no history.
         lags: Counter[tuple[Hashable, bytes]] = Counter()
         for group in self.groups():

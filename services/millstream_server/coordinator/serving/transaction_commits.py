@@ -41,18 +41,15 @@ class TransactionCommits:
             number = await self._number(request)
             return await shard.call(partial(handler, JoinedCommit(watch, number)))
 
-    async def end(self, group_id: str, outcome: pb.TransactionOutcome) -> None:
+    async def end_pending_offsets(
+        self, request: pb.EndPendingOffsetsRequest, caller: Caller
+    ) -> pb.EndPendingOffsetsResponse:
         """Commit or discard the pending offsets of a transaction."""
+        group_id, outcome = request.group_id, request.outcome
         decided = Outcome(outcome.producer_id, outcome.number, outcome.committed)
         await self._shards.of_group(group_id).call(
             lambda core, now: core.transactions.end(group_id, decided, now), essential=True
         )
-
-    async def end_pending_offsets(
-        self, request: pb.EndPendingOffsetsRequest, caller: Caller
-    ) -> pb.EndPendingOffsetsResponse:
-        """Serve `EndPendingOffsets`."""
-        await self.end(request.group_id, request.outcome)
         return pb.EndPendingOffsetsResponse()
 
     async def _number(self, request: pb.JoinTransactionRequest) -> int:

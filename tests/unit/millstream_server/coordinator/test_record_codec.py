@@ -17,6 +17,9 @@ from millstream_server.coordinator.groups.state.records import (
     GroupMetadataRecord,
     MemberMetadata,
     MemberMetadataRecord,
+    PendingOffset,
+    PendingOffsetRecord,
+    PendingRule,
     Record,
     TargetAssignmentRecord,
 )
@@ -60,7 +63,33 @@ RECORDS = st.one_of(
         CurrentAssignmentRecord,
         TEXT,
         TEXT,
-        optional(st.builds(CurrentAssignment, EPOCH, EPOCH, PARTITIONS, PARTITIONS, st.booleans())),
+        optional(
+            st.builds(
+                CurrentAssignment,
+                EPOCH,
+                EPOCH,
+                PARTITIONS,
+                PARTITIONS,
+                st.booleans(),
+                st.lists(st.tuples(EPOCH, PARTITIONS), max_size=2).map(tuple),
+            )
+        ),
+    ),
+    st.builds(
+        PendingOffsetRecord,
+        TEXT,
+        TOPIC_ID,
+        EPOCH,
+        OFFSET,
+        optional(
+            st.builds(
+                PendingOffset,
+                OFFSET,
+                OFFSET,
+                st.sampled_from(PendingRule),
+                st.builds(CommittedOffset, st.integers(-2, 9), st.none() | EPOCH, TEXT),
+            )
+        ),
     ),
     st.builds(
         CommittedOffsetRecord,
