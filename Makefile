@@ -150,6 +150,10 @@ bench: setup ## Measure throughput, CPU and latency, compared with a minimal ser
 bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.peers
 
+.PHONY: bench-transactions
+bench-transactions: setup ## Measure the throughput and commit latency of transactions, compared with Kafka: REPEAT SECONDS ONLY PROGRAMS
+	@$(BIN)/python -m tools.benchmarks.transactions
+
 .PHONY: bench-small
 bench-small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.small

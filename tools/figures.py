@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import time
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -51,3 +52,11 @@ def rss_megabytes(pid: int) -> float:
 def integer(name: str, default: int) -> int:
     """Return an integer from an environment variable, which is how make passes its variables."""
     return int(os.environ.get(name) or default)
+
+
+def selection(variable: str, known: Collection[str]) -> list[str]:
+    """Return the names that a variable selects, or all names. Exits if a name is unknown."""
+    chosen = (os.environ.get(variable) or ",".join(known)).split(",")
+    if unknown := set(chosen) - set(known):
+        sys.exit(f"{variable}: unknown {', '.join(unknown)}; known: {', '.join(known)}")
+    return chosen

@@ -12,6 +12,7 @@ from tools.benchmarks.console.report import Report
 from tools.benchmarks.peers.table import advantages, rivals
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
 from tools.benchmarks.small.versions import BenchmarkError
+from tools.benchmarks.transactions.report import verdicts
 from tools.figures import ROOT
 
 
@@ -31,6 +32,19 @@ def test_large_records_are_compared_with_the_fastest_method_of_rabbitmq() -> Non
     }
     best = rivals(columns)["RabbitMQ's best method"]
     assert advantages({"produce_1k_mb_per_s": [100]}, best) == {"produce_1k_mb_per_s": [2]}
+
+
+def test_bench_transactions_reports_the_figures_that_miss_their_goals() -> None:
+    results = {
+        "millstream": {"fsync_percent": [70, 85, 90]},
+        "millstream-kafka": {
+            "fsync_percent": [79],
+            "fsync_commit_p50_ms": [2],
+            "fsync_commit_p99_ms": [9],
+        },
+        "kafka": {"fsync_percent": [50], "fsync_commit_p50_ms": [3], "fsync_commit_p99_ms": [8]},
+    }
+    assert [line.split(":")[0] for line in verdicts(results)] == ["met", "MISSED", "met", "MISSED"]
 
 
 def test_bench_console_reports_the_figures_that_miss_their_goals() -> None:

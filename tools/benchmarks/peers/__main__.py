@@ -24,7 +24,6 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Collection
 from pathlib import Path
 
 from tools.benchmarks.peers.install import NotInstalledError, python_packages
@@ -32,7 +31,7 @@ from tools.benchmarks.peers.servers.peer import StartError
 from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
 from tools.benchmarks.peers.table import Figures, advantages, rivals, table
 from tools.benchmarks.peers.turn import ROWS, Settings, Turn
-from tools.figures import integer, print_result, progress
+from tools.figures import integer, print_result, progress, selection
 
 
 class Comparison:
@@ -105,22 +104,14 @@ class Comparison:
         return self._programs / f"{key}-python"
 
 
-def _chosen(variable: str, known: Collection[str]) -> list[str]:
-    """Return the names that a variable selects, or all names. Exits if a name is unknown."""
-    chosen = (os.environ.get(variable) or ",".join(known)).split(",")
-    if unknown := set(chosen) - set(known):
-        sys.exit(f"{variable}: unknown {', '.join(unknown)}; known: {', '.join(known)}")
-    return chosen
-
-
 def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
     records = integer("RECORDS", 200_000)
     repeat = integer("REPEAT", 3)
     seconds = integer("SECONDS", 5)
     reads = integer("READS", 1)
-    chosen = _chosen("ONLY", SYSTEMS)
-    settings = Settings(frozenset(_chosen("ROWS", ROWS)), records, seconds, reads)
+    chosen = selection("ONLY", SYSTEMS)
+    settings = Settings(frozenset(selection("ROWS", ROWS)), records, seconds, reads)
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-programs-") as folder:
         programs = Path(os.environ.get("PROGRAMS") or folder).absolute()

@@ -51,3 +51,7 @@ class Client(ABC):
     def send_paced(self, topic: str, records: PacedRecords) -> Outcome[None]:
         """Send records at a fixed rate without lingering. If ``records.are_received`` is set,
         consume them concurrently."""
+
+    def callback_producer(self, topic: str, linger_ms: int, transactional_id: str = "") -> Any:
+        """Return a blocking producer with confluent-kafka's methods, if the library has one."""
+        raise NotImplementedError

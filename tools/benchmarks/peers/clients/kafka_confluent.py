@@ -20,13 +20,14 @@ _TIMEOUT_S = 10
 class Client(KafkaClient):
     """``Producer`` with a callback for each record, and ``Consumer``."""
 
-    def _producer(self, topic: str, linger_ms: int) -> Producer:
+    def callback_producer(self, topic: str, linger_ms: int, transactional_id: str = "") -> Producer:
         producer = Producer(
             {
                 "bootstrap.servers": self.connection["bootstrap"],
                 "acks": "all",
                 "enable.idempotence": True,
                 "linger.ms": linger_ms,
+                **({"transactional.id": transactional_id} if transactional_id else {}),
             }
         )
         producer.list_topics(topic, timeout=_TIMEOUT_S)
@@ -35,7 +36,7 @@ class Client(KafkaClient):
     def _used_producer(self, topic: str) -> Producer:
         """Return a warmed-up producer. The first records wait up to a second for connections and a
         producer id."""
-        producer = self._producer(topic, LINGER_MS)
+        producer = self.callback_producer(topic, LINGER_MS)
         for partition in range(PARTITIONS):
             producer.produce(topic, b"", partition=partition)
         producer.flush()
@@ -105,7 +106,7 @@ class Client(KafkaClient):
                     records.received(message.value())
             consumer.close()
 
-        producer = self._producer(topic, 0)
+        producer = self.callback_producer(topic, 0)
         with in_background(read) if records.are_received else nullcontext():
             produce_paced(producer, topic, records)
 

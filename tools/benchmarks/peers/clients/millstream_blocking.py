@@ -16,21 +16,25 @@ from tools.benchmarks.peers.paced import PacedRecords
 class Client(MillstreamClient):
     """``Producer`` and ``Consumer``."""
 
-    def _producer(self, linger_ms: int) -> Producer:
-        return Producer(bootstrap_servers=self.connection["bootstrap"], linger_ms=linger_ms)
+    def callback_producer(self, topic: str, linger_ms: int, transactional_id: str = "") -> Producer:
+        return Producer(
+            bootstrap_servers=self.connection["bootstrap"],
+            linger_ms=linger_ms,
+            transactional_id=transactional_id or None,
+        )
 
     def _consumer(self, offset_reset: str) -> Consumer:
         bootstrap = self.connection["bootstrap"]
         return Consumer(bootstrap_servers=bootstrap, auto_offset_reset=offset_reset)
 
     def produce(self, topic: str, load: Load) -> Rate:
-        with self._producer(LINGER_MS) as producer:
+        with self.callback_producer(topic, LINGER_MS) as producer:
             _send_first(producer, topic)
             return produce(producer, topic, load)
 
     def produce_bulk(self, topic: str, load: Load) -> Rate:
         count = 0
-        with self._producer(LINGER_MS) as producer:
+        with self.callback_producer(topic, LINGER_MS) as producer:
             _send_first(producer, topic)
             begin = time.perf_counter()
             for chunk in load.chunks():
@@ -70,7 +74,7 @@ class Client(MillstreamClient):
                         records.received(record.value or b"")
 
         with (
-            self._producer(0) as producer,
+            self.callback_producer(topic, 0) as producer,
             in_background(read) if records.are_received else nullcontext(),
         ):
             produce_paced(producer, topic, records)

@@ -1,0 +1,1 @@
+"""``make bench-transactions``: the cost of transactions, compared with Kafka."""
