@@ -44,7 +44,8 @@ async def fetch_offsets(
             )
         return core.offsets.fetch_with_added(group_id, wanted, provisional=True)
 
-    found = dict(await shard.call(fetch))
+    stored = await shard.call(fetch)
+    found = dict(stored)
     if wanted is not None:
         # Check now whether an offset is beyond the end of its log, because the log may have grown
         # past it by the time of the consumer's first commit.

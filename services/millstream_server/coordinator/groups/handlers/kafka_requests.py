@@ -153,8 +153,8 @@ class KafkaRequests:
         self, offsets: Mapping[TopicPartition, OffsetAndMetadata]
     ) -> dict[TopicPartition, OffsetCommit]:
         return {
-            name: OffsetCommit(*partition, *offsets[name])
-            for name, partition in self.existing(offsets).items()
+            name: OffsetCommit(topic_id, number, *offsets[name])
+            for name, (topic_id, number) in self.existing(offsets).items()
         }
 
     def existing(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, Partition]:
