@@ -19,13 +19,14 @@ export function resourceOf(text: string) {
   };
 }
 
-/** Returns the same ACLs as the options `--read`, `--write` and `--group` of the command line. */
+/** Returns the same ACLs as the options of `millstream user create`, such as `--read`. */
 export function grantedAcls(form: FormData, user: string) {
   const grants = [
     ["read", AclResourceType.TOPIC, AclOperation.READ],
     ["write", AclResourceType.TOPIC, AclOperation.WRITE],
     ["write", AclResourceType.TOPIC, AclOperation.CREATE],
     ["groups", AclResourceType.GROUP, AclOperation.READ],
+    ["transactionalIds", AclResourceType.TRANSACTIONAL_ID, AclOperation.WRITE],
   ] as const;
   return grants.flatMap(([field, resourceType, operation]) =>
     textOf(form, field)
@@ -49,9 +50,10 @@ export function GrantFields() {
         <Input label="Read topics" name="read" placeholder="None" />
         <Input label="Write topics" name="write" placeholder="None" />
       </div>
+      <Input label="Consume in groups" name="groups" placeholder="None" />
       <Input
-        label="Consume in groups"
-        name="groups"
+        label="Use transactional IDs"
+        name="transactionalIds"
         placeholder="None"
         hint="Separate names with commas. logs.* stands for all names that begin with “logs.”."
       />

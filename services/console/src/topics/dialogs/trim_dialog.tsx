@@ -1,5 +1,6 @@
 /** Deletes the records at the beginning of a topic's partitions. */
 
+import { IsolationLevel } from "@millstream/v1/broker_service_pb";
 import type { Topic } from "@millstream/v1/metadata_service_pb";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
@@ -22,7 +23,8 @@ async function plan(
     kind: { case: "earliest" | "latest"; value: true } | { case: "timestampMs"; value: bigint },
   ) {
     const queries = partitions.map(({ partition }) => ({ topicId, partition, position: { kind } }));
-    const { answers } = await broker.listOffsets({ queries }, { signal });
+    const isolationLevel = IsolationLevel.READ_UNCOMMITTED;
+    const { answers } = await broker.listOffsets({ queries, isolationLevel }, { signal });
     checkResults(answers);
     return answers.map((answer) => answer.offset);
   }
