@@ -155,6 +155,29 @@ tests:
       - {eval_time: 15m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamCoordinatorLoading"}', value: 1}]}
       - {eval_time: 19m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamTransactionOpen, but not for a checkpoint interval of five minutes
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_transaction_oldest_open_seconds{cluster="a",instance="one"}', values: "0+60x5 0+60x14 0x5"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: *firing, exp_samples: []}
+      - {eval_time: 16m, expr: *firing, exp_samples: []}
+      - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamTransactionOpen"}', value: 1}]}
+      - {eval_time: 22m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamTransactionMarkersStuck, but not during a failover
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_transaction_oldest_ending_seconds{cluster="a",instance="one"}', values: "0 20 20 0+60x6 0x5"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: *firing, exp_samples: []}
+      - {eval_time: 7m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamTransactionMarkersStuck"}', value: 1}]}
+      - {eval_time: 11m, expr: *firing, exp_samples: []}
+
   - name: MillstreamDescriptorsLow, and not for other programs
     interval: 1m
     input_series:

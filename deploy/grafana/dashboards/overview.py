@@ -2,7 +2,7 @@
 
 from grafana_foundation_sdk.models import dashboard as model
 
-from dashboards import groups, health, layout, links, nodes, style, topics
+from dashboards import groups, health, layout, links, nodes, style, topics, transactions
 from dashboards.layout import Line
 from dashboards.panels import Panel, graph
 from dashboards.promql import CLUSTER, TOP, by, metric, per_node, quantile, rate, top_rates
@@ -199,7 +199,7 @@ def build() -> model.Dashboard:
     return layout.board(
         links.OVERVIEW,
         "Millstream overview",
-        "Health, traffic, replication, topics, consumer groups and resources of a cluster.",
+        "Health, traffic, replication, topics, consumer groups, transactions and resources.",
         [
             Line(status, height=4, widths=(5, 7, 4, 4, 4)),
             Line(health.partition_tiles(), height=3),
@@ -214,6 +214,8 @@ def build() -> model.Dashboard:
             "Consumer groups",
             Line(groups.lag_graphs()),
             Line([groups.summary()]),
+            "Transactions",
+            Line(transactions.graphs()),
             "Disks",
             Line(_disks()),
             "Nodes",

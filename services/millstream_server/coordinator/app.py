@@ -109,7 +109,7 @@ class CoordinatorApp:
             self.transactions.shards.follow,
         )
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
-        self._metrics.attach(self.shards, self._end_offsets)
+        self._metrics.attach(self.shards, self._end_offsets, self._count_shards)
         loop = asyncio.get_running_loop()
         self._tasks = [loop.create_task(self._truncated_logs.run())]
         if self._config.lag_interval_ms:
@@ -118,7 +118,7 @@ class CoordinatorApp:
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""
         deadline_ms = self._clock.monotonic_ms() + timeout_ms
-        while loading := self.shards.count()[1] + self.transactions.shards.count()[1]:
+        while loading := self._count_shards()[1]:
             if self._clock.monotonic_ms() >= deadline_ms:
                 _log.warning("ready before all shards are loaded", shard_count=loading)
                 return
@@ -143,6 +143,11 @@ class CoordinatorApp:
         await self._end_offsets.close()
         await self._logs.close()
         await self._channels.close()
+
+    def _count_shards(self) -> tuple[int, int]:
+        """Return the numbers of serving and of loading shards, of both kinds."""
+        groups, transactions = self.shards.count(), self.transactions.shards.count()
+        return groups[0] + transactions[0], groups[1] + transactions[1]
 
     def _new_shard(self) -> GroupShard:
         return GroupShard(

@@ -32,8 +32,11 @@ class CoordinatorMetrics:
         self._registry = registry
         self._collector: _GroupCollector | None = None
 
-    def attach(self, shards: GroupShards, end_offsets: EndOffsets) -> None:
-        """Start to report the groups of these shards."""
+    def attach(
+        self, shards: GroupShards, end_offsets: EndOffsets, count: Callable[[], tuple[int, int]]
+    ) -> None:
+        """Start to report the groups of these shards. ``count`` returns the numbers of serving and
+        loading shards, including those of transactional ids."""
         self._collector = _GroupCollector(
             lambda: (
                 group for shard in shards.serving() for group in shard.core.state.groups.values()
@@ -41,6 +44,7 @@ class CoordinatorMetrics:
             shards,
             end_offsets,
             self,
+            count,
         )
         self._registry.register(self._collector)
 
@@ -76,7 +80,9 @@ class _GroupCollector(Collector):
         shards: GroupShards,
         end_offsets: EndOffsets,
         metrics: CoordinatorMetrics,
+        count: Callable[[], tuple[int, int]],
     ) -> None:
+        self._count = count
         self._groups = groups
         self._shards = shards
         self._end_offsets = end_offsets
@@ -114,10 +120,10 @@ class _GroupCollector(Collector):
         loading."""
         phases = GaugeMetricFamily(
             "millstream_coordinator_shards",
-            "Shards of consumer groups on this node, by whether they are serving or loading.",
+            "Shards of groups and of transactional ids on this node that are serving or loading.",
             labels=["state"],
         )
-        for state, count in zip(("serving", "loading"), self._shards.count(), strict=True):
+        for state, count in zip(("serving", "loading"), self._count(), strict=True):
             phases.add_metric([state], count)
         return phases
 

@@ -94,8 +94,22 @@ spec:
           for: 2m
           labels: {severity: critical}
           annotations:
-            summary: "{{ $labels.instance }} cannot load {{ $value }} shards of consumer groups: members of these groups cannot get partitions or commit offsets."
-            action: "Check that every partition of __consumer_offsets has a leader."
+            summary: "{{ $labels.instance }} cannot load {{ $value }} shards: their consumer groups and transactional producers are unavailable."
+            action: "Check that every partition of __consumer_offsets and __transaction_state has a leader."
+        - alert: MillstreamTransactionOpen
+          expr: max by (cluster) (millstream_transaction_oldest_open_seconds) > 600
+          for: 1m
+          labels: {severity: warning}
+          annotations:
+            summary: "A transaction has been open for {{ $value | humanizeDuration }}: consumers with read_committed wait for it."
+            action: "Find it with `millstream transaction list`, or else with `millstream transaction list --hanging`."
+        - alert: MillstreamTransactionMarkersStuck
+          expr: max by (cluster) (millstream_transaction_oldest_ending_seconds) > 60
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "The markers of a transaction have been pending for {{ $value | humanizeDuration }}: its producer and its consumers are blocked."
+            action: "`millstream transaction list` shows its topics, and `millstream cluster health` shows which partitions reject writes."
         - alert: MillstreamDescriptorsLow
           expr: (process_open_fds / process_max_fds > 0.8) and on (job, instance) millstream_build_info
           for: 5m
