@@ -1,5 +1,6 @@
 """Every request of the Kafka port against the ACLs of a running cluster."""
 
+import datetime
 import socket
 import uuid
 from contextlib import contextmanager
@@ -18,12 +19,16 @@ from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, end_offset, produce, request
 from tests.security.secured import acl, secured_cluster
 
-TOPIC, GROUP, CLUSTER = 29, 30, 31
+TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID = 29, 30, 31, 53
 ANONYMOUS = "ANONYMOUS"
 A = {"name": "a", "partitions": [{}], "partition_indexes": [0]}
 G = {"group_id": "g"}
 CONFIG = {"resources": [{"resource_type": 2, "resource_name": "a"}]}
 BY_TOPIC = {"topics": [{"topic": "a", "partitions": [{}]}]}
+ADDED = {
+    "v3_and_below_transactional_id": "t",
+    "v3_and_below_topics": [{"name": "a", "partitions": [0]}],
+}
 
 # For each request: its fields, and the permissions that it needs. The first permission is withheld.
 SAMPLES = {
@@ -74,8 +79,17 @@ SAMPLES = {
     "describe_groups": ({"groups": ["g"]}, "DESCRIBE group:g"),
     "consumer_group_describe": ({"group_ids": ["g"]}, "DESCRIBE group:g"),
     "delete_groups": ({"groups_names": ["g"]}, "DELETE group:g"),
+    "add_partitions_to_txn": (ADDED, "WRITE transactional_id:t", "WRITE topic:a"),
+    "add_offsets_to_txn": (
+        {"transactional_id": "t", **G},
+        "WRITE transactional_id:t",
+        "READ group:g",
+    ),
+    "end_txn": ({"transactional_id": "t"}, "WRITE transactional_id:t"),
+    "describe_transactions": ({"transactional_ids": ["t"]}, "DESCRIBE transactional_id:t"),
+    "write_txn_markers": ({"markers": [{"topics": [A]}]}, "ALTER cluster"),
 }
-OPEN = {"api_versions", "describe_cluster", "list_groups"}
+OPEN = {"api_versions", "describe_cluster", "list_groups", "list_transactions"}
 
 
 @contextmanager
@@ -140,14 +154,19 @@ def every_version(secured, name):
 def is_denied(secured, client, name):
     """Send every version of a request. They must all be denied, with the same code, or none."""
     kind = SAMPLES[name][1].split()[1].partition(":")[0]
-    code = {"topic": TOPIC, "group": GROUP, "cluster": CLUSTER}[kind]
+    code = {
+        "topic": TOPIC,
+        "group": GROUP,
+        "cluster": CLUSTER,
+        "transactional_id": TRANSACTIONAL_ID,
+    }[kind]
     outcomes = set()
     for one in every_version(secured, name):
         response = client.call(one)
         if name == "describe_log_dirs" and one.__version__ < 3:  # there is no error code yet
             outcomes.add(response.results == ())
         else:
-            denials = codes(response) & {TOPIC, GROUP, CLUSTER}
+            denials = codes(response) & {TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID}
             assert denials <= {code}
             outcomes.add(bool(denials))
     (outcome,) = outcomes
@@ -283,6 +302,51 @@ def test_listings_of_groups_and_offsets_hide_what_may_not_be_described(client, g
     asked = [{"group_id": one, "topics": [A, A | {"name": "c"}]} for one in ("seen", "hidden")]
     seen, hidden = client.call(request("offset_fetch", 8, {"groups": asked})).groups
     assert ([codes(one) for one in seen.topics], codes(hidden)) == ([{0}, {TOPIC}], {GROUP})
+
+
+def test_a_producer_needs_its_transactional_id_and_each_topic_and_group(client, grant):
+    def found(version):
+        asked = {"key_type": 1, "key": "t", "coordinator_keys": ["t"]}
+        return codes(client.call(request("find_coordinator", version, asked)))
+
+    def init():
+        return client.call(request("init_producer_id", 4, {"transactional_id": "t"}))
+
+    grant("IDEMPOTENT_WRITE cluster", "WRITE topic:a", "READ group:t")
+    assert found(2) == found(4) == {TRANSACTIONAL_ID}
+    grant("DESCRIBE transactional_id:t")
+    until(lambda: found(2) == found(4) == {0})
+    assert codes(init()) == {TRANSACTIONAL_ID}
+    grant("WRITE transactional_id:t")
+    until(lambda: codes(init()) == {0})
+    both = {"v3_and_below_topics": [{"name": name, "partitions": [0]} for name in "ac"]}
+    added = client.call(request("add_partitions_to_txn", 3, ADDED | both))
+    found_codes = [codes(one) for one in added.results_by_topic_v3_and_below]
+    assert found_codes == [{ErrorCode.operation_not_attempted}, {TOPIC}]
+    offsets = request("add_offsets_to_txn", 3, {"transactional_id": "t", **G})
+    assert codes(client.call(offsets)) == {GROUP}
+
+
+def test_descriptions_of_transactions_hide_what_may_not_be_described(client, grant):
+    grant("WRITE transactional_id:seen", "WRITE transactional_id:hidden", "WRITE topic:*")
+    for name in ("hidden", "seen"):
+        timeout = {"transaction_timeout": datetime.timedelta(minutes=10)}
+        init = request("init_producer_id", 4, {"transactional_id": name, **timeout})
+        until(lambda init=init: codes(client.call(init)) == {0})
+    given = client.call(init)
+    added = {
+        "v3_and_below_transactional_id": "seen",
+        "v3_and_below_producer_id": given.producer_id,
+        "v3_and_below_producer_epoch": given.producer_epoch,
+        "v3_and_below_topics": [{"name": name, "partitions": [0]} for name in "ac"],
+    }
+    assert codes(client.call(request("add_partitions_to_txn", 3, added))) == {0}
+    grant("DESCRIBE transactional_id:hidden", "DESCRIBE topic:c", deny=True)
+    listed = client.call(request("list_transactions", 0, {})).transaction_states
+    assert [one.transactional_id for one in listed] == ["seen"]
+    asked = request("describe_transactions", 0, {"transactional_ids": ["hidden", "seen"]})
+    seen, hidden = client.call(asked).transaction_states
+    assert ([one.topic for one in seen.topics], codes(hidden)) == (["a"], {TRANSACTIONAL_ID})
 
 
 def test_a_request_that_is_parsed_on_a_thread_is_checked(client):

@@ -3,13 +3,17 @@
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import NodePlane
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.admin.routes import admin_routes
 from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.security.routes import security_routes
+from millstream_server.kafka.transactions.routes import transaction_routes
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.security.serving.guard import Guard
 from millstream_server.security.serving.servicer import SecurityServicer
@@ -22,18 +26,19 @@ def node_routes(
     broker: BrokerApp | None,
     coordinator: CoordinatorApp | None,
     *,
+    transactions: TransactionCoordinators,
+    hanging: HangingTransactions,
     guard: Guard | None = None,
     security: SecurityServicer | None = None,
     probe: ReconnectProbe | None = None,
 ) -> list[DirectRoute]:
     """The same on every node, whichever of the two roles it has."""
     dead_nodes = DeadNodes(node_id, probe or TcpReconnectProbe())
+    images = FreshImages(plane) if guard is None else guard.images
     return [
         *partition_routes(broker),
-        *map(
-            by_tasks,
-            admin_routes(plane, config, node_id, dead_nodes, broker, guard=guard),
-        ),
+        *map(by_tasks, admin_routes(plane, images, config, node_id, dead_nodes, broker)),
         *map(by_tasks, security_routes(guard, security)),
         *map(by_tasks, group_routes(plane, dead_nodes, coordinator)),
+        *transaction_routes(plane, images, node_id, transactions, hanging),
     ]

@@ -427,6 +427,8 @@ class Node:
     def _kafka_routes(self, view: ClusterView) -> list[DirectRoute]:
         from millstream_server.kafka.routes import node_routes
 
+        assert self._transactions is not None
+        assert self._hanging is not None
         config = settings.cluster_config(self._config)
         return node_routes(
             view,
@@ -436,6 +438,8 @@ class Node:
             self._coordinator,
             guard=self._guard,
             security=self._security,
+            transactions=self._transactions,
+            hanging=self._hanging,
         )
 
     async def _serve(self, server: GrpcServer, ports: Ports) -> None:

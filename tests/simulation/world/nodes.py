@@ -19,6 +19,8 @@ from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_servicer import MetadataServicer
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -242,7 +244,18 @@ class Machine(ABC):
         if world.kafka:
             probe = SimReconnectProbe(world, self.host)
             config = world.settings.cluster
-            routes = node_routes(view, config, self.node_id, broker, coordinator, probe=probe)
+            dial = partial(self.dial, process)
+            transactions = TransactionCoordinators(view, dial)
+            routes = node_routes(
+                view,
+                config,
+                self.node_id,
+                broker,
+                coordinator,
+                transactions=transactions,
+                hanging=HangingTransactions(view, transactions, dial),
+                probe=probe,
+            )
             self._kafka = SimKafkaPort(world.network, process, routes)
             self._kafka.start()
 

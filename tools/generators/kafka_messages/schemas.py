@@ -12,6 +12,8 @@ from kio.schema.index import api_key_map, schema_name_map
 # The newest supported version of each request. The oldest is the oldest that Kafka 4 supports. A
 # new version may change a request's meaning, so add it only once the handler supports it.
 NEWEST_VERSIONS = {
+    "add_offsets_to_txn": 4,
+    "add_partitions_to_txn": 3,
     "alter_client_quotas": 1,
     "alter_configs": 2,
     "alter_partition_reassignments": 1,
@@ -34,8 +36,10 @@ NEWEST_VERSIONS = {
     "describe_log_dirs": 4,
     "describe_producers": 0,
     "describe_quorum": 2,
+    "describe_transactions": 0,
     "describe_user_scram_credentials": 0,
     "elect_leaders": 2,
+    "end_txn": 4,
     "fetch": 17,
     "find_coordinator": 6,
     "heartbeat": 4,
@@ -46,6 +50,7 @@ NEWEST_VERSIONS = {
     "list_groups": 5,
     "list_offsets": 10,
     "list_partition_reassignments": 0,
+    "list_transactions": 1,
     "metadata": 13,
     "offset_commit": 9,
     "offset_delete": 0,
@@ -56,6 +61,7 @@ NEWEST_VERSIONS = {
     "sasl_handshake": 1,
     "sync_group": 5,
     "txn_offset_commit": 4,
+    "write_txn_markers": 1,
 }
 KEYS = {name: key for key, name in api_key_map.items()}
 # Kinds of fields of fixed width, with their format for ``struct``.

@@ -12,7 +12,6 @@ from millstream_server.kafka.protocol.denials import (
     entries,
     named,
     partitioned,
-    whole,
 )
 from millstream_server.kafka.protocol.messages import (
     alter_configs,
@@ -23,7 +22,6 @@ from millstream_server.kafka.protocol.messages import (
     describe_configs,
     elect_leaders,
     incremental_alter_configs,
-    init_producer_id,
     metadata,
 )
 from millstream_server.runtime.rpc.access import TOPIC
@@ -96,7 +94,4 @@ DELETE_RECORDS = entries(
         delete_records.DeleteRecordsTopicResult,
         lambda **index: delete_records.DeleteRecordsPartitionResult(**index, low_watermark=-1),
     ),
-)
-PRODUCER_ID = whole(
-    lambda: init_producer_id.InitProducerIdResponse(producer_id=-1, producer_epoch=-1)
 )

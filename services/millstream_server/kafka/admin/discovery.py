@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta
-from millstream_metadata.image import OFFSETS_TOPIC, Image
+from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_metadata.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
@@ -181,7 +181,7 @@ class Discovery:
             for one, code in errors.items()
             if create
             and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            and one != OFFSETS_TOPIC
+            and one not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
             and call.caller.access.denial(TOPIC, one, Operation.CREATE) is None
         ]
         if names:

@@ -10,7 +10,7 @@ from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
-from millstream_server.kafka.admin import denials, elections, producer_ids, quorum
+from millstream_server.kafka.admin import denials, elections, quorum
 from millstream_server.kafka.admin.changes import Changes
 from millstream_server.kafka.admin.configs import Configs, configured_resources
 from millstream_server.kafka.admin.discovery import ENCODED_METADATA, Discovery, wanted_topic
@@ -31,7 +31,6 @@ from millstream_server.kafka.protocol.messages import (
     describe_quorum,
     elect_leaders,
     incremental_alter_configs,
-    init_producer_id,
     list_partition_reassignments,
     metadata,
 )
@@ -44,20 +43,17 @@ from millstream_server.runtime.rpc.access import (
     always,
     topics,
 )
-from millstream_server.security.serving.guard import Guard
 
 
 def admin_routes(
     plane: MetadataPlane,
+    images: FreshImages,
     config: ClusterConfig,
     node_id: int,
     dead_nodes: DeadNodes,
     broker: BrokerApp | None,
-    *,
-    guard: Guard | None = None,
 ) -> list[Route]:
     """Every node serves these requests, because clients treat every node as a broker."""
-    images = FreshImages(plane) if guard is None else guard.images
     changes = Changes(plane, images, config)
     discovery = Discovery(plane, images, dead_nodes)
     topic_admin = Topics(changes, config.topic_configs)
@@ -147,13 +143,6 @@ def admin_routes(
             Operation.DESCRIBE,
             cluster,
             whole(describe_quorum.DescribeQuorumResponse),
-        ),
-        Route(
-            init_producer_id.API,
-            partial(producer_ids.init_producer_id, plane),
-            Operation.IDEMPOTENT_WRITE,
-            cluster,
-            denials.PRODUCER_ID,
         ),
         Route(
             elect_leaders.API,

@@ -1,9 +1,9 @@
 """How the requests about groups report denied groups and topics."""
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
+from millstream_server.kafka.groups.finding import KEY_TYPES
 from millstream_server.kafka.protocol.denials import (
     Denial,
     Denials,
@@ -39,9 +39,6 @@ DESCRIBE_CONSUMERS = _groups(
     "group_ids", "groups", lambda one: consumer_group_describe.DescribedGroup(group_id=one)
 )
 DELETE = _groups("groups_names", "results", delete_groups.DeletableGroupResult)
-_KEYS = _groups(
-    "coordinator_keys", "coordinators", partial(find_coordinator.Coordinator, node_id=-1, port=-1)
-)
 _committed = partitioned(
     offset_commit.OffsetCommitResponseTopic, offset_commit.OffsetCommitResponsePartition
 )
@@ -55,9 +52,14 @@ _deleted = partitioned(
 
 
 def coordinators(request: find_coordinator.FindCoordinatorRequest, screening: Screening) -> Any:
-    """FindCoordinator names one group in its older versions."""
+    """FindCoordinator names one key in its older versions."""
     if screening.version >= _FIRST_VERSION_WITH_KEYS:
-        return _KEYS(request, screening)
+        return entries(
+            "coordinator_keys",
+            "coordinators",
+            lambda key, denial: denial.put_into(find_coordinator.Coordinator(key, -1, port=-1)),
+            lambda key: (KEY_TYPES[request.key_type], key),
+        )(request, screening)
     return screening.first.put_into(find_coordinator.FindCoordinatorResponse(node_id=-1, port=-1))
 
 

@@ -1,4 +1,5 @@
-"""FindCoordinator: names the Kafka listener of the node that owns a group's shard."""
+"""FindCoordinator: names the Kafka listener of the node that owns the shard of a group or of a
+transactional id."""
 
 import asyncio
 import contextlib
@@ -7,30 +8,28 @@ from collections.abc import Sequence
 import structlog
 
 from millstream_metadata.image import Image, ShardLease
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.transactions.shards import ensure_transaction_shards
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,
     FindCoordinatorRequest,
     FindCoordinatorResponse,
 )
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.kafka.transactions.errors import UNSUPPORTED
+from millstream_server.runtime.rpc.access import GROUP, TRANSACTIONAL_ID
 
 _log = structlog.get_logger()
-_GROUP = 0
-# The error for each unsupported key type. After other codes, clients retry until they time out.
-_UNSUPPORTED = {
-    1: (
-        ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-        "transactions are not supported; leave transactional.id unset",
-    ),
-    2: (ErrorCode.INVALID_REQUEST, "share groups are not supported"),
-}
+#: The resource that a key names, by the request's key type.
+KEY_TYPES = {0: GROUP, 1: TRANSACTIONAL_ID}
+_SHARE_GROUP = 2
+_ENSURE_SHARDS = {GROUP: ensure_shards, TRANSACTIONAL_ID: ensure_transaction_shards}
 _FIRST_VERSION_WITH_KEYS = 4
 # The longest wait for the shards to be created, and then for them to have live owners.
 _WAIT_MS = 2_000
@@ -46,21 +45,10 @@ class CoordinatorFinder:
         self._told: dict[int, int] = {}
 
     async def find(self, request: FindCoordinatorRequest, call: Call) -> FindCoordinatorResponse:
-        """Serve FindCoordinator. The first request creates the topic that stores groups."""
+        """Serve FindCoordinator. The first request of each key type creates its internal topic."""
         several = call.version >= _FIRST_VERSION_WITH_KEYS
         keys = list(dict.fromkeys(request.coordinator_keys)) if several else [request.key]
-        if request.key_type == _GROUP:
-            found = await self._of_groups(keys, call.listener)
-        else:
-            unknown = ErrorCode.INVALID_REQUEST, f"key type {request.key_type} is not known"
-            code, why = _UNSUPPORTED.get(request.key_type, unknown)
-            _log.warning(
-                "refused to find a coordinator for a Kafka client",
-                reason=why,
-                client_id=shortened(call.client_id),
-                host=call.host,
-            )
-            found = [_nobody(key, code, why) for key in keys]
+        found = await self._of_keys(request.key_type, keys, call)
         if several:
             return FindCoordinatorResponse(coordinators=found)
         (one,) = found
@@ -72,20 +60,27 @@ class CoordinatorFinder:
             port=one.port,
         )
 
-    async def _of_groups(self, group_ids: Sequence[str], listener: str) -> list[Coordinator]:
-        if not group_ids:  # a caller whose groups are all denied must not create the shards
+    async def _of_keys(self, key_type: int, keys: Sequence[str], call: Call) -> list[Coordinator]:
+        if not keys:  # a caller whose keys are all denied must not create the shards
             return []
+        if key_type not in KEY_TYPES:
+            why = f"key type {key_type} is not known"
+            if key_type == _SHARE_GROUP:
+                why = "share groups are not supported"
+            return _rejected(keys, ErrorCode.INVALID_REQUEST, why, call)
         try:
-            image = await ensure_shards(self._plane, _WAIT_MS)
+            image = await _ENSURE_SHARDS[KEY_TYPES[key_type]](self._plane, _WAIT_MS)
         except ServiceError as error:
+            if error.reason is Reason.UNSUPPORTED:
+                return _rejected(keys, UNSUPPORTED, error.message, call)
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE
-            return [_nobody(group_id, code, error.message) for group_id in group_ids]
-        shards = set(map(image.shard_of_group, group_ids))
+            return [_nobody(key, code, error.message) for key in keys]
+        shards = set(map(image.shard_of_group, keys))
         with contextlib.suppress(TimeoutError, ServiceError):
             async with asyncio.timeout(_WAIT_MS / 1000):
                 while await self._lacks_owner([one for one in image.shards if one.shard in shards]):
                     image = await self._plane.wait_for_version(image.version + 1)
-        return [self._of_group(self._plane.image, group_id, listener) for group_id in group_ids]
+        return [self._of_key(self._plane.image, key, call.listener) for key in keys]
 
     async def _lacks_owner(self, leases: Sequence[ShardLease]) -> bool:
         for owner in map(self._plane.image.node, {one.owner_id for one in leases}):
@@ -93,32 +88,43 @@ class CoordinatorFinder:
                 return True
         return False
 
-    def _of_group(self, image: Image, group_id: str, listener: str) -> Coordinator:
+    def _of_key(self, image: Image, key: str, listener: str) -> Coordinator:
         try:
-            _, owner = coordinator_of(image, group_id)
+            _, owner = coordinator_of(image, key)
         except ServiceError as error:
-            return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
+            return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
         found = owner.listener(listener)
         if found.kafka_port:
             return Coordinator(
-                key=group_id, node_id=owner.node_id, host=found.kafka_host, port=found.kafka_port
+                key=key, node_id=owner.node_id, host=found.kafka_host, port=found.kafka_port
             )
         if listener:  # ListenerWarnings logs this case
             why = version_problem(image, listener) or (
-                f"the group's coordinator, node {owner.node_id}, has no listener {listener} in "
+                f"the coordinator, node {owner.node_id}, has no listener {listener} in "
                 "kafka.listener"
             )
-            return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+            return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
         if self._told.get(owner.node_id) != owner.epoch:
             self._told[owner.node_id] = owner.epoch
             _log.warning(
-                "Kafka clients cannot use a group: its coordinator has no Kafka listener",
+                "Kafka clients cannot reach a coordinator: it has no Kafka listener",
                 action="set kafka.listener on every coordinator",
-                group=shortened(group_id),
+                key=shortened(key),
                 target_node_id=owner.node_id,
             )
-        why = f"the group's coordinator, node {owner.node_id}, has no kafka.listener"
-        return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+        why = f"the coordinator, node {owner.node_id}, has no kafka.listener"
+        return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+
+
+def _rejected(keys: Sequence[str], code: ErrorCode, why: str, call: Call) -> list[Coordinator]:
+    """Log the reason too, because most clients show only the name of the code."""
+    _log.warning(
+        "refused to find a coordinator for a Kafka client",
+        reason=why,
+        client_id=shortened(call.client_id),
+        host=call.host,
+    )
+    return [_nobody(key, code, why) for key in keys]
 
 
 def _nobody(key: str, code: ErrorCode, why: str) -> Coordinator:

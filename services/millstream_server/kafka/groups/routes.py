@@ -14,7 +14,7 @@ from millstream_server.kafka.groups import (
     offsets,
     polling_members,
 )
-from millstream_server.kafka.groups.finding import CoordinatorFinder
+from millstream_server.kafka.groups.finding import KEY_TYPES, CoordinatorFinder
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.denials import nothing_to_deny, whole
 from millstream_server.kafka.protocol.messages import (
@@ -58,7 +58,7 @@ def group_routes(
             find_coordinator.API,
             finder.find,
             Operation.DESCRIBE,
-            _found_groups,
+            _found_keys,
             denials.coordinators,
         ),
         Route(
@@ -157,9 +157,11 @@ def group_routes(
     ]
 
 
-def _found_groups(request: find_coordinator.FindCoordinatorRequest) -> list[Resource]:
-    """The other key types, such as transactional ids, are not supported."""
-    return [] if request.key_type else groups(request.coordinator_keys or [request.key])
+def _found_keys(request: find_coordinator.FindCoordinatorRequest) -> list[Resource]:
+    """The handler rejects the other key types."""
+    if (kind := KEY_TYPES.get(request.key_type)) is None:
+        return []
+    return [Resource(kind, key) for key in dict.fromkeys(request.coordinator_keys or [request.key])]
 
 
 def _subscription(

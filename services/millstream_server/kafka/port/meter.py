@@ -17,9 +17,9 @@ _PRODUCE, _FETCH, _CREATE_TOPICS, _CREATE_PARTITIONS = 0, 1, 19, 37
 # JoinGroup, Heartbeat, LeaveGroup, SyncGroup and ConsumerGroupHeartbeat; SaslHandshake, ApiVersions
 # and SaslAuthenticate, which precede the login; DescribeClientQuotas and AlterClientQuotas.
 _EXEMPT = frozenset({11, 12, 13, 14, 68, 17, 18, 36, 48, 49})
-# OffsetCommit, OffsetFetch and FindCoordinator are charged, but never wait, because heartbeats
-# would wait behind them.
-_UNDELAYED = frozenset({8, 9, 10})
+# OffsetCommit, OffsetFetch, FindCoordinator, AddPartitionsToTxn, AddOffsetsToTxn, EndTxn and
+# TxnOffsetCommit are charged, but never wait, because heartbeats would wait behind them.
+_UNDELAYED = frozenset({8, 9, 10, 24, 25, 26, 28})
 _OTHER = (REQUESTS,)
 _AWAITED: dict[int, Sequence[str]] = {
     _PRODUCE: WRITING,

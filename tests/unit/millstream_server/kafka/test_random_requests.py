@@ -13,7 +13,7 @@ from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS, versions
 
 _EACH = 60
 _NAMES = ("", "1", "logs", "logs", "größe", "long" * 100, "__consumer_offsets")
-_WORDS = (*_NAMES, "cleanup.policy", "compact", "flush.ms")
+_WORDS = (*_NAMES, "__transaction_state", "Ongoing", "cleanup.policy", "compact", "flush.ms")
 
 
 @pytest.mark.parametrize("name", NEWEST_VERSIONS)

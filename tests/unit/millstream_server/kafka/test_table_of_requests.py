@@ -9,11 +9,14 @@ from typing import Any
 import pytest
 
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.routes import node_routes
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,
+    ANY_TRANSACTIONAL_ID,
     CLUSTER,
     TRANSACTIONAL_ID,
     Operation,
@@ -28,6 +31,7 @@ from tests.fakes.kafka_messages import MODULES
 ID = b"i" * 16
 A, B, BY_ID = topics(["a", "b", ID])
 G, H = groups(["g", "h"])
+TXN = Resource(TRANSACTIONAL_ID, "t")
 GROUP = {"group_id": "g"}
 NAMED = {"topics": [{"name": "a"}, {"name": "b"}]}
 TOPIC_CONFIG = {"resource_type": 2, "resource_name": "a"}
@@ -71,7 +75,30 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("list_partition_reassignments", {}, "DESCRIBE", [CLUSTER]),
     ("find_coordinator", {"key": "g"}, "DESCRIBE", [G]),
     ("find_coordinator", {"coordinator_keys": ["g", "h"]}, "DESCRIBE", [G, H]),
-    ("find_coordinator", {"key": "transaction", "key_type": 1}, "DESCRIBE", []),
+    ("find_coordinator", {"key": "t", "key_type": 1}, "DESCRIBE", [TXN]),
+    ("find_coordinator", {"key": "share", "key_type": 2}, "DESCRIBE", []),
+    (
+        "init_producer_id",
+        {"transactional_id": "t"},
+        "IDEMPOTENT_WRITE",
+        [TXN._replace(operation=Operation.WRITE)],
+    ),
+    (
+        "add_partitions_to_txn",
+        {"v3_and_below_transactional_id": "t", "v3_and_below_topics": NAMED["topics"]},
+        "WRITE",
+        [TXN, A, B],
+    ),
+    (
+        "add_offsets_to_txn",
+        {"transactional_id": "t", **GROUP},
+        "WRITE",
+        [TXN, G._replace(operation=Operation.READ)],
+    ),
+    ("end_txn", {"transactional_id": "t"}, "WRITE", [TXN]),
+    ("describe_transactions", {"transactional_ids": ["t", "t"]}, "DESCRIBE", [TXN]),
+    ("list_transactions", {}, "DESCRIBE", [ANY_TRANSACTIONAL_ID]),
+    ("write_txn_markers", {}, "ALTER", [CLUSTER]),
     ("join_group", GROUP, "READ", [G]),
     ("sync_group", GROUP, "READ", [G]),
     ("heartbeat", GROUP, "READ", [G]),
@@ -133,7 +160,12 @@ async def routes(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
     node = BrokerNode(FakeMetadata(), tmp_path)
     await node.start()
     broker = node.app if request.param == "broker" else None
-    yield Routes(node_routes(node.view, ClusterConfig(), 1, broker, None))
+    transactions = TransactionCoordinators(node.view)
+    clients = {
+        "transactions": transactions,
+        "hanging": HangingTransactions(node.view, transactions),
+    }
+    yield Routes(node_routes(node.view, ClusterConfig(), 1, broker, None, **clients))
     await node.stop()
 
 

@@ -48,12 +48,10 @@ def test_a_missing_topic_is_created_if_client_and_cluster_allow_it(admin):
         assert other.topic("auto", create=True).error_code == ErrorCode.unknown_topic_or_partition
 
 
-def test_each_request_gets_a_new_producer_id_but_no_transactions(admin, coordinator):
+def test_each_request_gets_a_new_producer_id(admin, coordinator):
     first = admin.ask("init_producer_id", 0)
     again = coordinator.ask("init_producer_id", producer_id=first.producer_id, producer_epoch=0)
     assert again.producer_id > first.producer_id > again.producer_epoch == 0
-    refusal = admin.ask("init_producer_id", transactional_id="payments")
-    assert refusal.error_code == ErrorCode.transactional_id_authorization_failed
 
 
 async def test_a_killed_broker_leaves_the_list_and_returns_at_its_address(cluster, admin):

@@ -24,7 +24,7 @@ def test_the_kafka_listener_is_named(cluster, group, version):
     assert group.find(version).node_id == 1
 
 
-@pytest.mark.parametrize(("key_type", "word"), [(1, "transactions"), (2, "share"), (9, "type 9")])
+@pytest.mark.parametrize(("key_type", "word"), [(2, "share"), (9, "type 9")])
 def test_other_coordinators_are_refused_for_good(group, log_lines, key_type, word):
     found = group.find(key_type=key_type)
     assert found.error_code

@@ -183,7 +183,7 @@ async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
         (struct.pack(">i", _MIB + 1), "exceeds kafka.request.max.bytes=1048576"),
         (struct.pack(">i", -5), "a request cannot have -5 bytes"),
         (framed(b""), "a request cannot have 0 bytes"),
-        (bare(26, 0), "the request EndTxn is not supported"),
+        (bare(38, 0), "the request CreateDelegationToken is not supported"),
         (bare(999, 0), "the request 999 is not supported"),
         (bare(0, 2), "version 2 of Produce is not supported, only 3 to 13"),
         (bare(14, 0), "the SyncGroup request of version 0 is malformed: it is truncated"),

@@ -1,0 +1,1 @@
+"""Kafka's requests about transactions, translated into calls to the transaction coordinators."""
