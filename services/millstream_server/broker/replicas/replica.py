@@ -351,6 +351,13 @@ class Replica:
 
     # Reading
 
+    @property
+    def last_stable_offset(self) -> int:
+        """The offset below which every transaction has a committed marker. It moves only when the
+        high watermark or the log start offset does. Any thread may read it."""
+        high_watermark, log = self.state.high_watermark, self.log
+        return log.stable_offset(high_watermark) if log.unstable.starts else high_watermark
+
     def check_readable(self) -> None:
         """Raise ServiceError unless this replica is the leader and its log is online."""
         if self.log.failure is not None:

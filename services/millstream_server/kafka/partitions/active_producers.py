@@ -1,4 +1,4 @@
-"""DescribeProducers: the idempotent producers that a replica knows (KIP-664)."""
+"""DescribeProducers: the producers that a replica knows, with their open transactions (KIP-664)."""
 
 import asyncio
 
@@ -7,8 +7,9 @@ from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import describe_producers as describe
 from millstream_server.kafka.protocol.route import Call
 
-# The epoch of the transaction coordinator, for a producer without transactions.
-_NO_COORDINATOR = -1
+# Kafka's value for a missing sequence number, offset or coordinator epoch. Markers carry the number
+# of their transaction instead of a coordinator epoch.
+_NONE = -1
 # Epochs are unsigned over gRPC, and signed in the response.
 _EPOCH_MAX = 2**31 - 1
 
@@ -39,9 +40,10 @@ def _partition(leaders: Leaders, name: str, number: int) -> describe.PartitionRe
         describe.ProducerState(
             producer_id=producer_id,
             producer_epoch=min(state.epoch, _EPOCH_MAX),
-            last_sequence=state.batches[-1].last_sequence,
-            last_timestamp=state.batches[-1].append_timestamp_ms,
-            coordinator_epoch=_NO_COORDINATOR,
+            last_sequence=state.batches[-1].last_sequence if state.batches else _NONE,
+            last_timestamp=state.last_append_ms,
+            coordinator_epoch=_NONE,
+            current_txn_start_offset=_NONE if state.open is None else state.open.start_offset,
         )
         for producer_id, state in log.producers
         if log.knows_producer(producer_id, now_ms)

@@ -31,7 +31,7 @@ class CompactionCheckpoint(Struct, frozen=True):
     end_offset: int = 0
     # The (end offset, wall-clock time) of past compactions, ascending.
     rounds: tuple[tuple[int, int], ...] = ()
-    # True if tombstones remain below ``end_offset``.
+    # True if tombstones or removable markers remain below ``end_offset``.
     has_tombstones: bool = False
 
     def tombstones_end(self, now_ms: int, retention_ms: int) -> int:

@@ -28,12 +28,13 @@ from millstream_server.storage.model.errors import (
 )
 
 # A directory keeps its format version until it stores data that older versions cannot read: a
-# compacted segment, or a batch in Kafka's format.
+# compacted segment, a batch in Kafka's format, or a transactional batch.
 _FIRST_FORMAT = 1
 COMPACTED_FORMAT = 2
 KAFKA_FORMAT = 3
+TRANSACTIONS_FORMAT = 4
 # The newest format that this version of the software writes and reads.
-FORMAT_VERSION = KAFKA_FORMAT
+FORMAT_VERSION = TRANSACTIONS_FORMAT
 
 IDENTITY_FILE = "identity"
 _EPOCH_FILE = "node-epoch"

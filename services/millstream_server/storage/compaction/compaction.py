@@ -6,6 +6,10 @@ replace the old segments one at a time. Appends and reads continue meanwhile.
 
 Records without a key are kept. A record without a value is a tombstone: it deletes its key, and is
 itself removed later (see ``compaction_checkpoint.py``).
+
+Compaction stays below the last stable offset, where every transaction has an outcome. It removes
+the aborted records, and turns the committed ones into ordinary records. The markers then apply to
+no record, and a later compaction removes them under the same conditions as tombstones.
 """
 
 from bisect import bisect_left
@@ -14,15 +18,18 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from millstream.record import BatchHeader
-from millstream.record.batch import HEADER_BYTES
+from millstream.record import BatchHeader, parse_header
+from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, HEADER_BYTES
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.batches.compacted_batches import BatchCompactor
 from millstream_server.storage.batches.payloads import keys_of, uncompressed
+from millstream_server.storage.batches.settled_batches import as_ordinary, emptied
 from millstream_server.storage.checkpoints.compaction_checkpoint import CompactionCheckpoint
 from millstream_server.storage.compaction.newest_keys import NewestKeys
+from millstream_server.storage.model.aborted import AbortedIndex
 from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.markers import NO_TIMESTAMP, is_marker
 from millstream_server.storage.model.producers import ProducerTable
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
@@ -43,6 +50,8 @@ class Replacement(Struct, frozen=True):
     temporary_path: str
     # The log's generation when the replacement was planned.
     generation: int
+    # The offset after the last marker that the new segment lacks, or 0 if it has all of them.
+    markers_end: int = 0
 
 
 class CompactionPlan(Struct, frozen=True):
@@ -50,7 +59,7 @@ class CompactionPlan(Struct, frozen=True):
 
     segments: Sequence[Segment]
     checkpoint: CompactionCheckpoint
-    # Tombstones below this offset are removed.
+    # Tombstones and markers below this offset are removed.
     tombstones_end: int
     # The fraction of the bytes that is not compacted yet.
     dirty_ratio: float
@@ -109,14 +118,16 @@ class Compaction:
         now_ms: int,
         keys_max: int,
         start_offset: Callable[[], int],
+        aborted: Callable[[], AbortedIndex],
     ) -> None:
         """Prepare the compaction without touching the disk.
 
         ``keys_max`` limits the keys that are held in memory. If the log has more, it is compacted
         only as far as these keys reach, and the next compaction continues from there.
         ``start_offset`` returns the current log start offset, because retention may delete records
-        during the compaction.
+        during the compaction. ``aborted`` likewise returns the log's aborted transactions.
         """
+        self._aborted = aborted
         self._start_offset = start_offset
         self._plan = plan
         self._config = config
@@ -135,6 +146,9 @@ class Compaction:
         self._has_tombstones = False
         self._removed_records = 0
         self._written_bytes = 0
+        # The number of transactional batches replaced, and the offset after the last such marker.
+        self._settled_batches = 0
+        self._markers_end = 0
         self._steps = self._work()
         self.is_done = False
         # The segment that is being read.
@@ -206,7 +220,7 @@ class Compaction:
                         yield None
 
     def _note_keys(self, batch: bytes, header: BatchHeader) -> None:
-        if header.is_control or not header.record_count:
+        if header.is_control or not header.record_count or self._is_aborted(header):
             return
         try:
             keys, deltas = keys_of(uncompressed(batch, header), header)
@@ -219,16 +233,21 @@ class Compaction:
             if key is not None:
                 self._newest.note(key, base + delta)
 
+    def _is_aborted(self, header: BatchHeader) -> bool:
+        if not header.attributes & ATTRIBUTE_TRANSACTIONAL:
+            return False
+        found = self._aborted().between(header.base_offset, header.next_offset)
+        return any(one.producer_id == header.producer_id for one in found)
+
     def _keeps_header(self, base_offset: int) -> bool:
         return base_offset in self._producer_batches or base_offset >= self._end_offset
 
     def _last_batches(self) -> Set[int]:
-        """Return the base offsets of the latest batches of each producer that may still retry
-        them."""
+        """Return the base offsets of the latest batches and the last marker of each producer that
+        has not expired. A new replica needs them to detect duplicates."""
         self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms)
-        return frozenset(
-            batch.base_offset for _, state in self._producers for batch in state.batches
-        )
+        batches = {batch.base_offset for _, state in self._producers for batch in state.batches}
+        return batches | {state.marker.offset for _, state in self._producers if state.marker}
 
     # -- second pass -----------------------------------------------------------------------------
     def _groups(self) -> Iterator[tuple[Segment, ...]]:
@@ -260,7 +279,8 @@ class Compaction:
         )
         segment = Segment(self._files, self._folder, name)
         temporary_path = segment.store.path + TEMPORARY_SUFFIX
-        removed_before = self._removed_records
+        changes_before = self._removed_records + self._settled_batches
+        self._markers_end = 0
         file = self._files.open(temporary_path, create=True)
         try:
             file.truncate(0)
@@ -274,17 +294,13 @@ class Compaction:
                 with old.store.reading() as source:
                     for placed, batch in read_batches(source, 0, old.size):
                         batches_before += 1
-                        header = placed.header
-                        if self._is_outdated(header):
-                            self._removed_records += header.record_count
-                            writer.write(compactor.skip(header))
-                        else:
-                            writer.write(compactor.add(batch, header))
+                        writer.write(self._compact(compactor, batch, placed.header))
                         if self._enough_after(len(batch)):
                             yield None
             writer.write(compactor.finish())
             writer.flush()
-            changed = self._removed_records > removed_before or writer.batches < batches_before
+            changes = self._removed_records + self._settled_batches - changes_before
+            changed = changes > 0 or writer.batches < batches_before
             if changed:
                 file.sync()
         except BaseException:
@@ -295,7 +311,32 @@ class Compaction:
             return
         file.close()
         segment.store.size = segment.store.synced_size = segment.size
-        yield Replacement(group, segment, temporary_path, self.generation)
+        yield Replacement(group, segment, temporary_path, self.generation, self._markers_end)
+
+    def _compact(self, compactor: BatchCompactor, batch: bytes, header: BatchHeader) -> list[bytes]:
+        """Pass a batch to the compactor, and return the new batches that are complete."""
+        if is_marker(header):
+            return self._compact_marker(compactor, batch, header)
+        is_transactional = bool(header.attributes & ATTRIBUTE_TRANSACTIONAL)
+        self._settled_batches += is_transactional
+        if self._is_outdated(header):
+            self._removed_records += header.record_count
+            return compactor.skip(header)
+        if is_transactional:
+            batch = emptied(header) if self._is_aborted(header) else as_ordinary(batch, header)
+            header = parse_header(batch)
+        return compactor.add(batch, header)
+
+    def _compact_marker(
+        self, compactor: BatchCompactor, batch: bytes, header: BatchHeader
+    ) -> list[bytes]:
+        if not self._keeps_header(header.base_offset):
+            if header.base_offset < self._plan.tombstones_end:
+                self._settled_batches += 1
+                self._markers_end = header.next_offset
+                return compactor.skip(header._replace(base_timestamp_ms=NO_TIMESTAMP))
+            self._has_tombstones = True
+        return [*compactor.finish(), batch]
 
     def _discard(self, file: File, path: str) -> None:
         file.close()

@@ -10,10 +10,15 @@ from functools import partial
 from millstream.record import BatchHeader
 from millstream.record.batch import (
     ATTRIBUTE_KAFKA,
+    ATTRIBUTE_TRANSACTIONAL,
     BROKER_BYTES,
     broker_head,
     frame_prefix,
     replica_head,
+)
+from millstream_server.storage.checkpoints.folder_checkpoints import (
+    KAFKA_FORMAT,
+    TRANSACTIONS_FORMAT,
 )
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
@@ -27,6 +32,7 @@ from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.recent import BatchesByOffset, join_recent
 from millstream_server.storage.log.spans import FileRange, Span, SpanFinder
 from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
+from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
@@ -37,8 +43,11 @@ from millstream_server.storage.model.errors import (
     StaleEpochError,
 )
 from millstream_server.storage.model.log_key import LogKey
-from millstream_server.storage.model.producers import ProducerTable, Verdict
+from millstream_server.storage.model.markers import is_marker
+from millstream_server.storage.model.producers import ProducerState, Verdict
 from millstream_server.storage.model.run import Run
+from millstream_server.storage.model.snapshot import Snapshot, aborted_by
+from millstream_server.storage.model.unstable import UnstableTransactions
 
 # Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
 _PRODUCERS_SENT_MAX = 2_000
@@ -69,6 +78,10 @@ class Log(LogFiles):
         self.end_offset, producers = self.written_state()
         # The producer state as of ``end_offset``. Used on the event loop.
         self.producers = producers
+        # The transactions that hold back the last stable offset, as of ``end_offset``.
+        self.unstable = UnstableTransactions(producers)
+        # The offset after the last staged marker. The log is synced up to here in every flush mode.
+        self._marker_end = 0
         # The number of staged appends that have neither completed nor failed. Used on the event
         # loop.
         self.in_flight = 0
@@ -103,6 +116,21 @@ class Log(LogFiles):
         """The number of segments."""
         return len(self.segments.all)
 
+    def stable_offset(self, high_watermark: int) -> int:
+        """Return the last stable offset: the first offset of the oldest transaction that has no
+        marker below the high watermark, or else the high watermark. If the start of that
+        transaction was deleted, the log start offset takes its place."""
+        oldest = self.unstable.oldest(high_watermark)
+        if oldest is None:
+            return high_watermark
+        return min(high_watermark, max(oldest.start_offset, self.start_offset))
+
+    def aborted_between(self, start_offset: int, end_offset: int) -> Sequence[AbortedTransaction]:
+        """Return the aborted transactions that overlap a range of offsets, in the order of their
+        markers. The result is complete below the last stable offset, unless the log start offset
+        has passed ``start_offset`` by the time this returns."""
+        return self.aborted.between(start_offset, end_offset)
+
     def epoch_begun(self, history: EpochHistory) -> None:
         """Adopt a history whose new leader epoch is durable. From now on, producer expiry counts
         from the start of that epoch (invariant 22)."""
@@ -132,9 +160,10 @@ class Log(LogFiles):
     def knows_producer(self, producer_id: int, at_ms: int) -> bool:
         """Return True if the producer is known and has not expired at the given monotonic time."""
         self.trim_producers()
+        state = self.producers.get(producer_id)
         silent_ms = at_ms - self._used_ms.get(producer_id, at_ms)
         expired = silent_ms > self.config.producer_expiry_ms
-        return not expired and self.producers.get(producer_id) is not None
+        return state is not None and (state.open is not None or not expired)
 
     def stage(
         self,
@@ -201,6 +230,10 @@ class Log(LogFiles):
                     synced_end_offset=self.synced_end_offset,
                 )
             producer_id, is_kafka = header.producer_id, header.attributes & ATTRIBUTE_KAFKA != 0
+            producer = self.producers.advance(header, end, time_ms) if producer_id else None
+            aborted = None
+            if header.attributes & ATTRIBUTE_TRANSACTIONAL and producer is not None:
+                aborted = self._stage_transactional(header, end, producer)
             batch = StagedBatch(
                 end,
                 end + header.last_offset_delta + 1,
@@ -208,19 +241,31 @@ class Log(LogFiles):
                 header.max_timestamp_ms,
                 time_ms,
                 producer_id,
-                self.producers.advance(header, end, time_ms) if producer_id else None,
+                producer,
                 is_kafka,
+                aborted,
             )
             if now_ms is not None:
                 self.directory.recent.keep(self._recent, batch)
-            if is_kafka:
-                self.has_staged_kafka = True
+            if is_kafka and not self.staged_format:
+                self.staged_format = KAFKA_FORMAT
             staged.append(batch)
             size += len(batch.frame)
             end = batch.next_offset
         self.end_offset = end
         self.in_flight += 1
         return StagedAppend(self.key, self.generation, base, end, time_ms, size, staged)
+
+    def _stage_transactional(
+        self, header: BatchHeader, base_offset: int, producer: ProducerState
+    ) -> AbortedTransaction | None:
+        """Record a transactional batch or a marker, and return the transaction that it aborts."""
+        self.staged_format = TRANSACTIONS_FORMAT
+        self.unstable.note(producer, base_offset)
+        if not is_marker(header):
+            return None
+        self._marker_end = base_offset + 1
+        return aborted_by(header, producer)
 
     def trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted or compacted. ``DirectoryWriter``
@@ -236,7 +281,9 @@ class Log(LogFiles):
         """Return True if an append that ends at this offset must be synced before it completes. Any
         thread may call this."""
         config = self.config
-        return config.flush_mode is _FSYNC or (
+        if config.flush_mode is _FSYNC or self._marker_end > self.synced_end_offset:
+            return True
+        return (
             config.flush_messages is not None
             and end_offset - self.synced_end_offset >= config.flush_messages
         )
@@ -248,7 +295,9 @@ class Log(LogFiles):
         self.end_offset, self.producers = self.written_state()
         self._trimmed_at = 0
         self._recent = {}
-        self.has_staged_kafka = False
+        self.unstable = UnstableTransactions(self.producers)
+        self._marker_end = min(self._marker_end, self.end_offset)
+        self.staged_format = 0
 
     # -- reading: any thread ----------------------------------------------------------------------
     def read(
@@ -348,15 +397,16 @@ class Log(LogFiles):
 
     # -- compaction -------------------------------------------------------------------------------
     def plan_compaction(
-        self, now_ms: int, end_offset: int, *, all_in_sync: bool
+        self, now_ms: int, high_watermark: int, *, all_in_sync: bool
     ) -> CompactionPlan | None:
-        """Plan a compaction of the segments that end at or below ``end_offset``, or return None if
-        none is due.
+        """Plan a compaction of the segments that end at or below the last stable offset, or return
+        None if none is due.
 
-        ``now_ms`` is wall-clock time. Tombstones are kept unless ``all_in_sync`` is set, because a
-        replica that lacks a tombstone may still have the records that it deletes. Do not call this
-        on the event loop. Raises StorageError.
+        ``now_ms`` is wall-clock time. Tombstones and markers are kept unless ``all_in_sync`` is
+        set, because a replica that lacks one may still have the records that it applies to. Do not
+        call this on the event loop. Raises StorageError.
         """
+        end_offset = self.stable_offset(high_watermark)
         return self._cleaner.plan(now_ms, end_offset, all_in_sync=all_in_sync)
 
     def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
@@ -392,8 +442,9 @@ class Log(LogFiles):
     def producers_before(self, offset: int) -> bytes:
         """Encode a snapshot of the producer state as of an offset. The result is empty if there
         were no producers. Call this on the event loop."""
+        self.trim_producers()
         producers = self.producers.before(offset).newest(_PRODUCERS_SENT_MAX)
-        return encode_snapshot(producers) if len(producers) else b""
+        return encode_snapshot(Snapshot(producers)) if len(producers) else b""
 
     def restart(self, offset: int, producers: bytes = b"") -> int:
         """Durably delete all records and restart the log at ``offset``.
@@ -403,8 +454,8 @@ class Log(LogFiles):
         ``producers`` is a snapshot of the producer state as of that offset. Returns the new log end
         offset. Raises LogBusyError while appends are in flight.
         """
-        table = decode_snapshot(producers) if producers else ProducerTable()
-        return self._truncate(partial(self._truncation.restart, producers=table), offset)
+        snapshot = decode_snapshot(producers) if producers else Snapshot()
+        return self._truncate(partial(self._truncation.restart, snapshot=snapshot), offset)
 
     def _truncate(self, truncate: Callable[[int], int], offset: int) -> int:
         self.check()

@@ -23,6 +23,7 @@ from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
 from millstream_server.storage.model.errors import LogChangedError, OffsetOutOfRangeError
 from millstream_server.storage.model.retention import last_append_ms
+from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.segment import Segment
 
@@ -102,6 +103,7 @@ class LogCleaner:
             now_ms=now_ms,
             keys_max=keys_max,
             start_offset=lambda: files.start_offset,
+            aborted=lambda: files.aborted,
         )
 
     def step(self, compaction: Compaction) -> Replacement | None:
@@ -128,6 +130,8 @@ class LogCleaner:
                 directory.require_format(COMPACTED_FORMAT)
             directory.offsets.save()  # Recovery must not begin in the middle of a merged batch.
             if done.generation == files.generation:
+                if done.markers_end:
+                    self._forget_markers(done.markers_end)
                 directory.trash.take(files.segments.replace(done, files.lock))
                 return True
         except ValueError:
@@ -143,6 +147,17 @@ class LogCleaner:
                 if directory.files.exists(done.temporary_path):
                     directory.files.remove(done.temporary_path)
         return False
+
+    def _forget_markers(self, end_offset: int) -> None:
+        """Durably forget the transactions whose markers are about to be removed. A Kafka consumer
+        that is told of an aborted transaction skips the producer's records until it reads the
+        marker. Raises OSError."""
+        files = self._files
+        files.snapshots.forget_markers(end_offset)
+        with files.lock:
+            written = Snapshot(files.written_producers, files.aborted)
+            written.forget_markers(end_offset, files.written_end_offset)
+            files.aborted = written.aborted
 
     def finish(self, compaction: Compaction) -> None:
         """Save the checkpoint of a completed compaction, and remove the expired producers."""

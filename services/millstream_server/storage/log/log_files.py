@@ -35,6 +35,7 @@ from millstream_server.storage.model.errors import (
 from millstream_server.storage.model.health import DirectoryHealth
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
 
@@ -64,7 +65,7 @@ class LogState(Struct, frozen=True):
     end_offset: int
     recovery_point: int
     epochs: EpochHistory
-    producers: ProducerTable
+    snapshot: Snapshot
     corruption: LogDamagedError | None = None
     compacted: CompactionCheckpoint = NOT_COMPACTED
 
@@ -98,7 +99,9 @@ class LogFiles:
         self.recovery_point = state.recovery_point
         self.epochs = state.epochs
         # The producer state as of ``written_end_offset``. Use it only while holding ``lock``.
-        self.written_producers = state.producers
+        self.written_producers = state.snapshot.producers
+        # The aborted transactions as of ``written_end_offset``. Any thread may read them.
+        self.aborted = state.snapshot.aborted
         self.snapshots = ProducerSnapshots(parts.files, path)
         # Every truncation increments this.
         self.generation = 0
@@ -109,8 +112,8 @@ class LogFiles:
         # Held while records are written or the segment list changes, because in page-cache mode the
         # event loop appends while the writer thread works.
         self.lock = Lock()
-        # True once a Kafka batch has been staged, unless that append has failed.
-        self.has_staged_kafka = False
+        # The format version that the directory needs for the staged batches, or 0 if any will do.
+        self.staged_format = 0
         # The error that took the log or its directory offline, or None.
         self.failure: StorageError | None = state.corruption
         self._gone = LogGoneError(f"the log of partition {key.partition} was deleted or closed")
@@ -120,6 +123,12 @@ class LogFiles:
         """Return the written end offset and a copy of the producer state as of that offset."""
         with self.lock:
             return self.written_end_offset, self.written_producers.copy()
+
+    def written_snapshot(self) -> tuple[int, Snapshot]:
+        """Like ``written_state``, but include the aborted transactions."""
+        with self.lock:
+            snapshot = Snapshot(self.written_producers.copy(), self.aborted.part())
+            return self.written_end_offset, snapshot
 
     # -- failures --------------------------------------------------------------------------------
     def check(self) -> None:

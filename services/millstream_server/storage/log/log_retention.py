@@ -22,6 +22,7 @@ from millstream_server.storage.model.retention import (
     last_append_ms,
     start_after_retention,
 )
+from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.segment import Segment
 
@@ -145,6 +146,10 @@ class LogRetention:
             except OSError as error:
                 raise files.fail_directory("renaming a deleted segment", error) from error
             files.written_producers.forget_below(offset, files.config.producer_expiry_ms)
+            # Compaction still reads the deleted records at the start of the first segment.
+            first_offset = files.segments.all[0].base_offset
+            if files.aborted.has_marker_below(first_offset):
+                files.aborted = files.aborted.part(first_offset)
         files.directory.trash.take(trash)
         history = files.epochs.copy()
         if history.truncate_start(offset):
@@ -159,10 +164,10 @@ class LogRetention:
         except OSError as error:
             raise files.error_for("reading a segment", error) from error
         with files.lock:
-            producers = files.written_producers.before(offset)
-        if len(producers):
+            snapshot = Snapshot(files.written_producers, files.aborted).before(offset)
+        if not snapshot.is_empty:
             try:
-                files.snapshots.write(offset, producers, first=offset)
+                files.snapshots.write(offset, snapshot, first=offset)
             except OSError as error:
                 raise files.error_for("writing a producer snapshot", error) from error
 

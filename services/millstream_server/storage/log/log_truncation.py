@@ -8,7 +8,7 @@ from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
-from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 
 
@@ -57,7 +57,7 @@ class LogTruncation:
             raise files.fail_directory("truncating a log", error) from error
         files.update_checkpoint()
 
-    def restart(self, offset: int, producers: ProducerTable) -> int:
+    def restart(self, offset: int, snapshot: Snapshot) -> int:
         """Delete all records and restart the log at ``offset``, which is returned.
 
         The new log start offset is saved first, then the records are deleted, and then the leader
@@ -79,11 +79,11 @@ class LogTruncation:
                 files.update_checkpoint()
                 files.directory.offsets.save()
                 files.segments.restart(offset)
-                self._reset_end(offset, producers)
+                self._reset_end(offset, snapshot)
                 files.synced_end_offset = offset
                 files.epochs = EpochHistory()  # This applies even if saving it fails below.
-            if len(producers):
-                files.snapshots.write(offset, producers)
+            if not snapshot.is_empty:
+                files.snapshots.write(offset, snapshot)
             files.save_epochs(files.epochs)
         except OSError as error:
             # The restart may be half done. Only recovery at the next start can repair that.
@@ -114,24 +114,23 @@ class LogTruncation:
         except OSError as error:
             raise files.error_for("lowering the recovery point", error) from error
 
-    def _reset_end(self, end_offset: int, producers: ProducerTable) -> None:
+    def _reset_end(self, end_offset: int, snapshot: Snapshot) -> None:
         files = self._files
         files.generation += 1
         self._times.forget()
         files.written_end_offset = end_offset
         files.synced_end_offset = min(files.synced_end_offset, end_offset)
-        files.written_producers = producers
+        files.written_producers, files.aborted = snapshot.producers, snapshot.aborted
 
-    def _replay_producers(self, end_offset: int) -> ProducerTable:
+    def _replay_producers(self, end_offset: int) -> Snapshot:
         """Rebuild the producer state as of an offset, from the latest snapshot and the batch
         headers after it.
 
         Records below the log start offset that are still in the files also count for duplicate
         detection (invariant 21). Raises CorruptSegmentError and OSError.
         """
-        found = self._files.snapshots.newest(end_offset)
         segments = self._files.segments.all
-        start, table = found if found is not None else (segments[0].base_offset, ProducerTable())
+        start, snapshot = self._files.snapshots.replay_start(end_offset, segments[0].base_offset)
         for segment in segments:
             if segment.tail.next_offset <= start:
                 continue
@@ -139,5 +138,5 @@ class LogTruncation:
             with segment.store.reading() as file:
                 for placed in walk_headers(file, position, segment.size):
                     if start <= placed.header.base_offset < end_offset:
-                        table.apply(placed.header)
-        return table
+                        snapshot.apply(placed.header)
+        return snapshot

@@ -3,7 +3,6 @@
 import errno
 from collections.abc import Sequence
 
-from millstream_server.storage.checkpoints.folder_checkpoints import KAFKA_FORMAT
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
@@ -20,8 +19,8 @@ class LogWriter:
         self._files = files
         # The bytes written since the recovery point last advanced.
         self.unflushed_bytes = 0
-        # True once the directory's format version is known to allow Kafka batches.
-        self._has_kafka_format = False
+        # The directory is known to have at least this format version.
+        self._known_format = 0
 
     # -- writing ---------------------------------------------------------------------------------
     def write(self, appends: Sequence[StagedAppend]) -> tuple[int, StorageError | None]:
@@ -31,7 +30,7 @@ class LogWriter:
         DirectoryOfflineError, in which case any of the appends may or may not have been written.
         """
         files = self._files
-        if files.has_staged_kafka and (rejection := self._require_kafka_format()):
+        if files.staged_format > self._known_format and (rejection := self._require_format()):
             return 0, rejection
         done, together = 0, len(appends)
         with files.lock:
@@ -53,6 +52,8 @@ class LogWriter:
                     for batch in append.batches:
                         if batch.producer is not None:
                             files.written_producers.put(batch.producer_id, batch.producer)
+                            if batch.aborted is not None:
+                                files.aborted.add(batch.aborted)
                     self.unflushed_bytes += append.size_bytes
                     files.written_end_offset = append.end_offset
                 done += count
@@ -70,17 +71,17 @@ class LogWriter:
             files.directory.retention_due.add(files.key)
         return None
 
-    def _require_kafka_format(self) -> StorageError | None:
-        """Raise the directory's format version before the first Kafka batch is written. An older
-        version would report that batch as corrupt, or truncate it. Raises DirectoryOfflineError."""
-        if self._has_kafka_format:
-            return None
+    def _require_format(self) -> StorageError | None:
+        """Raise the directory's format version before the first Kafka batch or transactional batch
+        is written. An older version would report the former as corrupt, and serve aborted records.
+        Raises DirectoryOfflineError."""
+        version = self._files.staged_format
         self._files.check()
         try:
-            self._files.directory.require_format(KAFKA_FORMAT)
+            self._files.directory.require_format(version)
         except (DiskFullError, DiskRefusedError) as rejection:
             return rejection
-        self._has_kafka_format = True
+        self._known_format = version
         return None
 
     def _truncate_torn_tail(self, error: OSError) -> None:
@@ -123,7 +124,7 @@ class LogWriter:
         generation = files.generation
         rolled = len(segments.all) > 1 and segments.active.base_offset > files.recovery_point
         wanted = move_recovery_point or rolled
-        target, producers = files.written_state() if wanted else (files.written_end_offset, None)
+        target, snapshot = files.written_snapshot() if wanted else (files.written_end_offset, None)
         try:
             segments.sync()
             files.directory.new_folders.sync()
@@ -135,10 +136,10 @@ class LogWriter:
         if generation != files.generation and target > files.written_end_offset:
             return
         files.synced_end_offset = max(files.synced_end_offset, target)
-        if producers is not None and target > files.recovery_point:
+        if snapshot is not None and target > files.recovery_point:
             try:
                 segments.flush_indexes()
-                files.snapshots.write(target, producers, first=files.start_offset)
+                files.snapshots.write(target, snapshot, first=files.start_offset)
                 self.unflushed_bytes = 0
                 files.recovery_point = target
                 files.update_checkpoint()

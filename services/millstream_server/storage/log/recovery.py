@@ -44,7 +44,7 @@ from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import LogDamagedError
 from millstream_server.storage.model.health import is_temporary
-from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.names import SegmentName, in_use
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import (
@@ -112,7 +112,7 @@ class LogRecovery:
         self._segments: list[Segment] = []
         self._start_offset = offsets.start_offset if offsets else 0
         self._recovery_point = offsets.recovery_point if offsets else 0
-        self._producers = ProducerTable()
+        self._replayed = Snapshot()
         self._known_epochs = epochs
         self._old_epochs_path: str | None = None
         self._epochs = EpochHistory()
@@ -149,7 +149,7 @@ class LogRecovery:
             self._end_offset,
             recovery_point,
             self._epochs,
-            self._producers,
+            self._replayed,
             corruption,
             self._compacted,
         )
@@ -227,7 +227,7 @@ class LogRecovery:
     def _begin_new(self, offset: int) -> None:
         # The existing producer state may come from records that were deleted from this log.
         self._snapshots.drop_above(-1)
-        self._producers = ProducerTable()
+        self._replayed = Snapshot()
         segment = Segment(self._files, self._folder, SegmentName(offset))
         segment.create()
         self._files.sync_directory(self._folder)
@@ -288,13 +288,12 @@ class LogRecovery:
         self._load_epochs(first)
 
     def _load_producers(self, first: int) -> None:
-        found = self._snapshots.newest(self._recovery_point)
         # Deleted records that are still in the files also count for duplicate detection (invariant
         # 21).
         first_base = self._segments[0].base_offset
-        start, self._producers = found if found else (first_base, ProducerTable())
+        start, self._replayed = self._snapshots.replay_start(self._recovery_point, first_base)
         for placed in self._headers(first, start):
-            self._producers.apply(placed.header)
+            self._replayed.apply(placed.header)
 
     def _load_epochs(self, first: int) -> None:
         known, old = self._known_epochs, self._read_old_epochs()
@@ -365,7 +364,7 @@ class LogRecovery:
                 text = f"found offset {header.base_offset} instead of {self._end_offset}"
                 raise CorruptSegmentError(placed.position, text)
             segment.note_placed(placed, self._config.index_interval_bytes)
-            self._producers.apply(header)
+            self._replayed.apply(header)
             self._note_epoch(placed)
             self._end_offset = header.next_offset
             self._count(placed.end - placed.position)
@@ -438,7 +437,7 @@ class LogRecovery:
             if newest is None and self._end_offset == self._segments[0].base_offset:
                 return True  # The log is empty, so it has no producers.
             if newest is None or newest[0] != self._end_offset:
-                self._snapshots.write(self._end_offset, self._producers)
+                self._snapshots.write(self._end_offset, self._replayed)
         except OSError as error:
             if not is_temporary(error):
                 raise

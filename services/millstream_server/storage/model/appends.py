@@ -5,6 +5,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from millstream.record import BatchHeader
+from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerState
@@ -32,6 +33,8 @@ class StagedBatch(Struct, frozen=True, gc=False):
     # The producer's state after this batch. None if it is not idempotent.
     producer: ProducerState | None
     is_kafka: bool
+    # The transaction that this batch aborts, if it is such a marker.
+    aborted: AbortedTransaction | None = None
 
 
 class StagedAppend(Struct, frozen=True, gc=False):

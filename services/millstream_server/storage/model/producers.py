@@ -17,6 +17,11 @@ newest.
 
 Batches from Kafka producers follow Kafka's rules: an unknown producer may begin at any sequence
 number. A batch below the last five may therefore never have been stored, and is OUT_OF_ORDER.
+
+A producer's first transactional batch opens a transaction, and its next marker ends it. While the
+transaction is open, a batch without the transactional attribute or with a higher epoch is
+TRANSACTION_OPEN. A marker has no sequence number. If it has a higher epoch, the producer is left
+without batches, and its next batch is checked like that of an unknown producer.
 """
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
@@ -24,9 +29,11 @@ from enum import Enum
 from typing import NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream.record import BatchHeader
-from millstream.record.batch import ATTRIBUTE_KAFKA
+from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, ATTRIBUTE_TRANSACTIONAL
+from millstream_server.storage.model.markers import Marker, read_marker
 
 SEQUENCE_MODULUS = 1 << 31
 BATCHES_KEPT = 5
@@ -41,6 +48,7 @@ class Decision(Enum):
     UNKNOWN_PRODUCER = "unknown producer"
     OUT_OF_ORDER = "out of order"
     INVALID_EPOCH = "invalid epoch"
+    TRANSACTION_OPEN = "transaction open"
 
 
 class Verdict(NamedTuple):
@@ -63,16 +71,73 @@ class AppendedBatch(Struct, frozen=True, gc=False):
     append_timestamp_ms: int
 
 
+class TransactionStart(NamedTuple):
+    """The offset and the append time of a transaction's first record in a log."""
+
+    start_offset: int
+    start_timestamp_ms: int
+
+
+class LastMarker(Struct, frozen=True, gc=False):
+    """A producer's most recent marker."""
+
+    # All transactions of the producer up to this number have ended.
+    number: int
+    offset: int
+    append_timestamp_ms: int
+    # The transaction that the marker ended. None if it had no records in this log.
+    ended: TransactionStart | None = None
+
+
 class ProducerState(Struct, frozen=True, gc=False):
-    """A producer's epoch and its most recent batches, oldest first. There is at least one batch."""
+    """A producer's epoch, and its most recent batches in that epoch, oldest first. Only a
+    transactional producer can be without batches."""
 
     epoch: int
     batches: tuple[AppendedBatch, ...]
+    open: TransactionStart | None = None
+    marker: LastMarker | None = None
 
     @property
     def last_offset(self) -> int:
-        """The offset of the producer's last record."""
-        return self.batches[-1].last_offset
+        """The offset of the producer's last record or marker."""
+        offset = self.batches[-1].last_offset if self.batches else 0
+        return offset if self.marker is None else max(offset, self.marker.offset)
+
+    @property
+    def last_append_ms(self) -> int:
+        """The append time of the producer's last batch or marker."""
+        time_ms = self.batches[-1].append_timestamp_ms if self.batches else 0
+        return time_ms if self.marker is None else max(time_ms, self.marker.append_timestamp_ms)
+
+    @property
+    def ended_number(self) -> int:
+        """The number of the producer's last transaction that has a marker, or 0."""
+        return 0 if self.marker is None else self.marker.number
+
+    def has_outlived(self, marker: Marker) -> bool:
+        """Return True if a marker is a duplicate or is late, and must not be appended."""
+        is_older = self.open is not None and marker.producer_epoch < self.epoch
+        return is_older or marker.number <= self.ended_number
+
+    def before(self, offset: int) -> "ProducerState | None":
+        """Return the state as of an offset, as far as this state reaches back.
+
+        If the last marker is not below the offset, the one before it is unknown. All earlier
+        transactions have ended, however, so the result has a marker with the previous number.
+        """
+        batches = tuple(batch for batch in self.batches if batch.last_offset < offset)
+        start, marker = self.open, self.marker
+        if marker is not None and marker.offset >= offset:
+            start, number = marker.ended, marker.number - 1
+            has_earlier = number > 0 and offset > 0
+            time_ms = marker.append_timestamp_ms
+            marker = LastMarker(number, offset - 1, time_ms) if has_earlier else None
+        if start is not None and start.start_offset >= offset:
+            start = None
+        if batches or start is not None or marker is not None:
+            return ProducerState(self.epoch, batches, start, marker)
+        return None
 
 
 APPEND = Verdict(Decision.APPEND)
@@ -80,16 +145,23 @@ _DUPLICATE = Verdict(Decision.DUPLICATE)
 _UNKNOWN_PRODUCER = Verdict(Decision.UNKNOWN_PRODUCER)
 _OUT_OF_ORDER = Verdict(Decision.OUT_OF_ORDER)
 _INVALID_EPOCH = Verdict(Decision.INVALID_EPOCH)
+_TRANSACTION_OPEN = Verdict(Decision.TRANSACTION_OPEN)
 
 
 def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = False) -> Verdict:
     """Check a batch against its producer's state. If ``expired`` is set, only the state's epoch is
-    used."""
+    used. A producer with an open transaction never expires."""
+    if state is not None and state.open is not None:
+        expired = False
+        if header.producer_epoch > state.epoch:
+            return _TRANSACTION_OPEN
+        if header.producer_epoch == state.epoch and not header.attributes & ATTRIBUTE_TRANSACTIONAL:
+            return _TRANSACTION_OPEN
     if not header.attributes & ATTRIBUTE_KAFKA:
         return _by_sequence(state, header, expired)
     verdict = _by_sequence(state, header, False)
     if verdict is not APPEND and verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
-        return APPEND if state is None or expired else _OUT_OF_ORDER
+        return APPEND if state is None or expired or not state.batches else _OUT_OF_ORDER
     return verdict
 
 
@@ -97,7 +169,7 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     sequence = header.base_sequence
     if state is not None and header.producer_epoch < state.epoch:
         return _INVALID_EPOCH
-    if state is None or (expired and header.producer_epoch == state.epoch):
+    if state is None or ((expired or not state.batches) and header.producer_epoch == state.epoch):
         return APPEND if sequence == 0 else _UNKNOWN_PRODUCER
     if header.producer_epoch > state.epoch:
         return APPEND if sequence == 0 else _OUT_OF_ORDER
@@ -123,6 +195,17 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     if 0 < behind < ahead and not complete:
         return _DUPLICATE
     return _OUT_OF_ORDER
+
+
+def _after_marker(
+    state: ProducerState | None, marker: Marker, offset: int, append_timestamp_ms: int
+) -> ProducerState:
+    state = state or ProducerState(marker.producer_epoch, ())
+    number = max(marker.number, state.ended_number)
+    last = LastMarker(number, offset, append_timestamp_ms, state.open)
+    if marker.producer_epoch > state.epoch:
+        return ProducerState(marker.producer_epoch, (), None, last)
+    return ProducerState(state.epoch, state.batches, None, last)
 
 
 class ProducerTable:
@@ -172,26 +255,34 @@ class ProducerTable:
     def advance(
         self, header: BatchHeader, base_offset: int, append_timestamp_ms: int
     ) -> ProducerState:
-        """Record that an idempotent producer's batch was appended at ``base_offset``, and return
+        """Record that a producer's batch or marker was appended at ``base_offset``, and return
         the producer's new state.
 
         If the batch's sequence number does not follow the last batch, the earlier batches are
         dropped, because the state must match the log.
         """
+        epoch, state = header.producer_epoch, self._states.get(header.producer_id)
+        start, marker = (None, None) if state is None else (state.open, state.marker)
+        if header.attributes & ATTRIBUTE_TRANSACTIONAL:
+            if header.attributes & ATTRIBUTE_CONTROL:
+                state = _after_marker(state, read_marker(header), base_offset, append_timestamp_ms)
+                self._states[header.producer_id] = state
+                return state
+            start = start or TransactionStart(base_offset, append_timestamp_ms)
         # The modulus clears the flag bit of ``timestamp_types.py``.
         first, delta = header.base_sequence % SEQUENCE_MODULUS, header.last_offset_delta
         last = (first + delta) % SEQUENCE_MODULUS
         batch = AppendedBatch(first, last, base_offset, base_offset + delta, append_timestamp_ms)
-        epoch, state = header.producer_epoch, self._states.get(header.producer_id)
         if (
             state is not None
             and state.epoch == epoch
+            and state.batches
             and first == (state.batches[-1].last_sequence + 1) % SEQUENCE_MODULUS
         ):
-            state = ProducerState(epoch, (*state.batches[1 - BATCHES_KEPT :], batch))
+            batches = (*state.batches[1 - BATCHES_KEPT :], batch)
         else:
-            state = ProducerState(epoch, (batch,))
-        self._states[header.producer_id] = state
+            batches = (batch,)
+        state = self._states[header.producer_id] = ProducerState(epoch, batches, start, marker)
         return state
 
     def apply(self, header: BatchHeader) -> None:
@@ -203,19 +294,34 @@ class ProducerTable:
     def before(self, offset: int) -> "ProducerTable":
         """Return the producer state as of an offset, as far as the remembered batches reach
         back."""
-        states = {}
-        for producer_id, state in self._states.items():
-            batches = tuple(batch for batch in state.batches if batch.last_offset < offset)
-            if batches:
-                states[producer_id] = ProducerState(state.epoch, batches)
-        return ProducerTable(states)
+        states = ((producer_id, one.before(offset)) for producer_id, one in self._states.items())
+        return ProducerTable({producer_id: one for producer_id, one in states if one is not None})
 
     def newest(self, count: int) -> "ProducerTable":
-        """Return the ``count`` producers that appended most recently."""
+        """Return the ``count`` producers that appended most recently, and all producers with an
+        open transaction."""
         if len(self._states) <= count:
             return self
-        found = sorted(self._states.items(), key=lambda one: one[1].batches[-1].append_timestamp_ms)
-        return ProducerTable(dict(found[-count:]))
+        found = sorted(self._states.items(), key=lambda one: one[1].last_append_ms)
+        with_open = [one for one in found[:-count] if one[1].open is not None]
+        return ProducerTable(dict(with_open + found[-count:]))
+
+    def transactional(self) -> list[ProducerState]:
+        """Return the states that have an open transaction or a marker."""
+        return [one for one in self._states.values() if one.open or one.marker is not None]
+
+    def forget_ended(self, end_offset: int, *, also_open: bool) -> bool:
+        """Forget the start of the transactions whose marker is below an offset, and optionally of
+        the open ones. Returns True if anything changed."""
+        changed = False
+        for producer_id, state in self._states.items():
+            start, marker = None if also_open else state.open, state.marker
+            if marker is not None and marker.offset < end_offset:
+                marker = replace(marker, ended=None)
+            if (start, marker) != (state.open, state.marker):
+                self._states[producer_id] = replace(state, open=start, marker=marker)
+                changed = True
+        return changed
 
     def forget_below(self, start_offset: int, silence_ms: int) -> list[int]:
         """Remove inactive producers whose records were all deleted, and return their ids.
@@ -223,16 +329,16 @@ class ProducerTable:
         A producer is inactive if its last append is more than ``silence_ms`` older than the latest
         append of any producer. A producer that was active more recently may still retry deleted
         records (KIP-360). Replicas may call this at different times. That is safe, because every
-        leader treats an inactive producer as unknown anyway.
+        leader treats an inactive producer as unknown anyway. A producer with an open transaction is
+        never removed.
         """
-        newest_ms = max(
-            (one.batches[-1].append_timestamp_ms for one in self._states.values()), default=0
-        )
+        newest_ms = max((one.last_append_ms for one in self._states.values()), default=0)
         gone = [
             producer_id
             for producer_id, state in self._states.items()
             if state.last_offset < start_offset
-            and state.batches[-1].append_timestamp_ms < newest_ms - silence_ms
+            and state.last_append_ms < newest_ms - silence_ms
+            and state.open is None
         ]
         for producer_id in gone:
             del self._states[producer_id]

@@ -12,6 +12,7 @@ from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.model.producers import Decision, ProducerTable
+from millstream_server.storage.model.snapshot import Snapshot
 
 M = 1 << 31
 
@@ -129,8 +130,8 @@ def test_forgetting_drops_producers_below_the_start_that_are_silent_for_long() -
 
 
 def test_a_snapshot_that_is_cut_is_refused() -> None:
-    data = encode_snapshot(table_of(*SIX))
-    assert decode_snapshot(data) == table_of(*SIX)
+    data = encode_snapshot(Snapshot(table_of(*SIX)))
+    assert decode_snapshot(data).producers == table_of(*SIX)
     for size in range(len(data)):
         with pytest.raises(ValueError):
             decode_snapshot(data[:size])
@@ -220,7 +221,7 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
 
     @invariant()
     def a_snapshot_says_the_same(self) -> None:
-        assert decode_snapshot(encode_snapshot(self.table)) == self.table
+        assert decode_snapshot(encode_snapshot(Snapshot(self.table))).producers == self.table
 
 
 ProducersAgainstTheLog.TestCase.settings = settings(max_examples=60, stateful_step_count=40)
