@@ -17,6 +17,7 @@ from millstream_server.broker.servicer import (
     PARTITION_SEARCH_SERVICE,
     SEARCH_SERVICE,
 )
+from millstream_server.broker.transactions.servicer import MARKER_SERVICE
 from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
 from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
@@ -37,6 +38,7 @@ PUBLIC_SERVICES = (
 )
 INTERNAL_SERVICES = (
     CONTROLLER_SERVICE,
+    MARKER_SERVICE,
     PARTITION_SEARCH_SERVICE,
     PENDING_OFFSETS_SERVICE,
     RAFT_SERVICE,

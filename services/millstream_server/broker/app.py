@@ -40,7 +40,10 @@ from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
 from millstream_server.broker.search.searching import Searching
 from millstream_server.broker.servicer import BrokerServicer
+from millstream_server.broker.transactions.joins import Joins
+from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
+from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
@@ -90,6 +93,7 @@ class BrokerApp:
         self._team = ThreadTeam("log-sync") if executor is None else None
         self.counters = BrokerCounters()
         self._metrics = BrokerMetrics(metrics, self.counters, identity)
+        self._dial = dial
         self._peers = Peers(NodeChannels(dial))
         self.directory = LogDirectory(
             path,
@@ -197,7 +201,8 @@ class BrokerApp:
             checks=self._thread("batch-check"),
         )
         self.replicas = Replicas(context)
-        self.appender = Appender(self.replicas)
+        self._joins = Joins(context, TransactionCoordinators(cluster, self._dial))
+        self.appender = Appender(self.replicas, self._joins)
         self._followed = FollowedPartitions(
             context,
             self._identity.cluster_id,
@@ -240,6 +245,7 @@ class BrokerApp:
         self._servicer.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
         table.add(MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers))
+        table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)
 
     async def start(self) -> None:
@@ -355,4 +361,5 @@ class BrokerApp:
             replica.deliver(replica.state.fail_waiting(stopping))
             replica.deliver(replica.state.resign(None))  # Nothing is appended from now on.
             replica.lose_readers(stopping)
+        await self._joins.close()
         self.replicas.context.expiry.close()

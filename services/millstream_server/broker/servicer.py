@@ -34,6 +34,7 @@ from millstream_server.runtime.rpc.access import (
     Operation,
     Resource,
     always,
+    one_transactional_id,
     topics,
 )
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
@@ -166,7 +167,9 @@ class BrokerServicer:
 
 
 def _produced_topics(sized_request: tuple[int, Any]) -> list[Resource]:
-    return topics(one.topic_id for one in sized_request[1].partitions)
+    request = sized_request[1]
+    written = topics(one.topic_id for one in request.partitions)
+    return [*one_transactional_id(request), *written] if request.transactional_id else written
 
 
 def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resource]:

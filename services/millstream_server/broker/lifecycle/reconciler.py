@@ -355,9 +355,9 @@ class Reconciler:
         if error is not None:
             raise error
         assert start_offset is not None
-        replica.deliver(
-            own.begin_epoch(state.leader_epoch, start_offset, log.end_offset, log.synced_end_offset)
-        )
+        ends = log.end_offset, log.synced_end_offset
+        markers = [one.marker.offset for one in log.producers.transactional() if one.marker]
+        replica.deliver(own.begin_epoch(state.leader_epoch, start_offset, *ends, markers))
         self._sync_if_behind(replica)
         self._on_led((own.topic_id, own.number))
         _log.info(

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 
 from millstream.record import CODEC_NUMBERS
-from millstream.record.batch import ATTRIBUTE_CONTROL
+from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import NONE
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
@@ -25,6 +25,8 @@ from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.record_times import check_times
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.transactions.admission import Admission
+from millstream_server.broker.transactions.joins import Joins
 from millstream_server.storage.model.appends import IncomingBatch
 
 # The codec for each value of the topic setting compression.type, except "producer".
@@ -44,7 +46,8 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
 class Appender:
     """Validates and appends batches. Only slow payload validation runs off the event loop."""
 
-    def __init__(self, replicas: Replicas) -> None:
+    def __init__(self, replicas: Replicas, joins: Joins) -> None:
+        self._admission = Admission(joins, self._append)
         self._replicas = replicas
         self._context = replicas.context
         self.config = self._context.config
@@ -80,11 +83,16 @@ class Appender:
             bounds = replica.settings.timestamp_bounds
             is_next = replica.checking == 0
             if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
-                self._append(replica, append)
+                if append.transactional_id:
+                    self._admission.admit(replica, append)
+                else:
+                    self._append(replica, append)
                 return
         except ServiceError as error:
             append.done(append, error)
             return
+        if append.transactional_id:
+            self._admission.prepare(replica, append)
         replica.checking += 1
         batches, now_ms = append.batches, self._context.clock.wall_ms()
 
@@ -104,11 +112,16 @@ class Appender:
     def _check_batches(self, replica: Replica, append: Append) -> None:
         append.batches = parse_batches(append.encoded)
         append.encoded = ()
+        # Kafka ignores the transactional id of a request for its other batches.
+        attributes = append.batches[0].header.attributes
+        if append.from_kafka and not attributes & ATTRIBUTE_TRANSACTIONAL:
+            append.transactional_id = ""
         check_headers(
             append.batches,
             control_allowed=replica.internal,
             acks_all=append.acks_all,
             from_kafka=append.from_kafka,
+            transactional=append.transactional_id != "",
         )
         if replica.internal:
             self._check_internal(replica, append)
@@ -120,6 +133,10 @@ class Appender:
         if not append.from_node:
             raise ServiceError(
                 Reason.INTERNAL_TOPIC, f"only nodes may write to {replica.state.topic}"
+            )
+        if append.transactional_id:
+            raise ServiceError(
+                Reason.INTERNAL_TOPIC, f"{replica.state.topic} cannot be part of a transaction"
             )
         shards = self._context.cluster.image.shards
         number = replica.state.number
@@ -163,6 +180,9 @@ class Appender:
                 )
             assert batches is not None
             append.batches = batches
+            if append.transactional_id:
+                self._admission.admit(replica, append)
+                return
             replica.check_append(append)  # the partition may have changed during the validation
             self._append(replica, append)
         except ServiceError as append_error:

@@ -97,7 +97,8 @@ def _wrapped(front: bytes, covered: bytes) -> bytes:
     attributes, last_delta, base_ms, max_ms, producer_id, epoch, sequence, count = (
         FIELDS.unpack_from(covered)
     )
-    if attributes & ~CODEC_MASK:
+    # The codec, the transactional bit and the control bit are the same in both formats.
+    if attributes & ~(CODEC_MASK | ATTRIBUTE_TRANSACTIONAL):
         raise _attributes_error(attributes)
     if count < 1 or last_delta != count - 1:
         raise ServiceError(
@@ -124,11 +125,8 @@ def _wrapped(front: bytes, covered: bytes) -> bytes:
 
 
 def _attributes_error(attributes: int) -> ServiceError:
-    # These bits mean the same in both formats.
     if attributes & ATTRIBUTE_CONTROL:
         return ServiceError(Reason.INVALID_REQUEST, "clients may not write control batches")
-    if attributes & ATTRIBUTE_TRANSACTIONAL:
-        return ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
     return ServiceError(
         Reason.INVALID_REQUEST, f"attributes {attributes:#x} are not allowed in a produce request"
     )
@@ -234,7 +232,8 @@ def _rewritten(batch: IncomingBatch, records: bytes, codec: int, max_ms: int) ->
     else:
         return batch
     fields = kafka_batches.read_header(data, header.payload_start)
-    fields = fields._replace(attributes=codec, max_timestamp_ms=max_ms)
+    attributes = fields.attributes & ~CODEC_MASK | codec
+    fields = fields._replace(attributes=attributes, max_timestamp_ms=max_ms)
     rebuilt = kafka_batches.build(fields, body)
     data = _wrapped(rebuilt[:CHECKED_FROM], rebuilt[CHECKED_FROM:])
     return IncomingBatch(data, parse_header(data))

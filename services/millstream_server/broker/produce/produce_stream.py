@@ -19,7 +19,7 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
 from millstream_server.broker.replicas.appends import Append
-from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.outlet import Outlet
@@ -143,15 +143,18 @@ class ProduceStream:
             pending.size = size
         except ServiceError as error:
             rejection = error
+        transactional_id, denial = request.transactional_id, None
+        if transactional_id:
+            denial = self._denial(TRANSACTIONAL_ID, transactional_id)
         done, seen = partial(self._complete, pending), set()
         for entry in entries:
             topic_id, partition = key = entry.topic_id, entry.partition
             epoch = entry.leader_epoch if entry.HasField("leader_epoch") else None
             append = Append(
                 topic_id, partition, entry.batches[:], acks, request.timeout_ms, now_s, done, epoch,
-                self._from_node,
+                self._from_node, False, transactional_id,
             )  # fmt: skip
-            failure = self._denial(TOPIC, topic_id) or rejection
+            failure = denial or self._denial(TOPIC, topic_id) or rejection
             if (failure := failure or _fault_of(entry, twice=key in seen)) is None:
                 self._appender.submit(append)
             else:

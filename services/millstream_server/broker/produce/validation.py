@@ -79,12 +79,16 @@ def check_headers(
     control_allowed: bool,
     acks_all: bool,
     from_kafka: bool = False,
+    transactional: bool = False,
 ) -> None:
-    """Check the headers. Raises ServiceError with the reason."""
+    """Check the headers. ``transactional`` means that the request has a transactional id. Raises
+    ServiceError with the reason."""
+    if transactional:
+        _check_one_transaction(batches)
     for batch in batches:
         header = batch.header
         if header.attributes:
-            _check_attributes(header, control_allowed)
+            _check_attributes(header, control_allowed and not transactional, transactional)
         if bool(header.attributes & ATTRIBUTE_KAFKA) != from_kafka:
             raise ServiceError(
                 Reason.UNSUPPORTED,
@@ -117,11 +121,26 @@ def check_headers(
         _check_producer(header, acks_all)
 
 
-def _check_attributes(header: BatchHeader, control_allowed: bool) -> None:
+def _check_one_transaction(batches: Sequence[IncomingBatch]) -> None:
+    if not all(batch.header.attributes & ATTRIBUTE_TRANSACTIONAL for batch in batches):
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "transactional_id: is set, but a batch is not transactional"
+        )
+    producers = {(batch.header.producer_id, batch.header.producer_epoch) for batch in batches}
+    if len(producers) > 1 or not batches[0].header.producer_id:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "transactional batches need a producer id, and must all have the same id and epoch",
+        )
+
+
+def _check_attributes(header: BatchHeader, control_allowed: bool, transactional: bool) -> None:
     if header.attributes & CODEC_MASK not in CODEC_NAMES:
         raise ServiceError(Reason.UNSUPPORTED_CODEC, f"unknown codec {header.codec}")
-    if header.attributes & ATTRIBUTE_TRANSACTIONAL:
-        raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
+    if header.attributes & ATTRIBUTE_TRANSACTIONAL and not transactional:
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "transactional_id: is required for a transactional batch"
+        )
     if header.attributes & ATTRIBUTE_CONTROL and not control_allowed:
         raise ServiceError(
             Reason.INVALID_REQUEST, "attributes: clients may not write control batches"

@@ -14,6 +14,23 @@ AppendDone = Callable[["Append", ServiceError | None], None]
 _ACKS_ALL = (pb.ACKS_ALL, pb.ACKS_UNSPECIFIED)
 
 
+class Join(Struct, eq=False):
+    """A call that asks a transaction's coordinator to confirm the partitions of some appends."""
+
+    is_finished: bool = False
+    # The number of the transaction, unless the call has failed with ``error``.
+    number: int = 0
+    error: ServiceError | None = None
+    callbacks: list[Callable[[], None]] = []
+
+    def finish(self) -> None:
+        """Notify the waiting appends, after ``number`` or ``error`` has been set."""
+        self.is_finished = True
+        callbacks, self.callbacks = self.callbacks, []
+        for callback in callbacks:
+            callback()
+
+
 class Append(Struct, eq=False):
     """One append to one partition. It holds the batches and, once ``done`` has been called without
     an error, the offsets that they were assigned."""
@@ -34,11 +51,15 @@ class Append(Struct, eq=False):
     from_node: bool = False
     # True if ``kafka_intake.wrap`` created the batches.
     from_kafka: bool = False
+    # Empty unless the batches are transactional.
+    transactional_id: str = ""
 
     # The broker sets the remaining fields.
     batches: Sequence[IncomingBatch] = ()
     # True if every replica in the ISR must have the records.
     acks_all: bool = True
+    # Set if the append would open a transaction in the partition.
+    join: Join | None = None
     appended_at_s: float = 0.0
     # True if the first batch is a duplicate that is too old for its offset to be known.
     forgotten: bool = False

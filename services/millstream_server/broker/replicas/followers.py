@@ -153,6 +153,10 @@ class Followers:
         end = self.ends[node_id] = synced_end_offset if self._fsync else end_offset
         follower.compare(end, leader_end, now_ms)
 
+    def synced_ends(self) -> dict[int, int]:
+        """Return the synced end offset of each follower, or ``NO_END`` before its first report."""
+        return {node_id: one.synced_end_offset for node_id, one in self._by_id.items()}
+
     def begins_at(self, node_id: int, start_offset: int) -> None:
         """Record the log start offset that a follower has reported."""
         follower = self._by_id.get(node_id)

@@ -99,6 +99,7 @@ class BrokerMetrics(Collector):
             yield from self._storage(self._replicas)
             if self._level != "cluster":
                 yield from self._topic_logs(self._replicas)
+            yield from self._open_transactions(self._replicas)
             if self._level == "partition":
                 yield from self._partitions(self._replicas)
 
@@ -261,6 +262,42 @@ class BrokerMetrics(Collector):
             records.add_metric((topic, str(node_id)), lag_records)
             seconds.add_metric((topic, str(node_id)), lag_ms / 1000)
         yield from (size, records, seconds)
+
+    def _open_transactions(self, replicas: Replicas) -> Iterator[Metric]:
+        """Yield series only for the led partitions that have an open transaction. Below the level
+        of partitions, a series has the highest value of its partitions."""
+        labels = _PARTITION[: ("cluster", "topic", "partition").index(self._level)]
+        now_ms = replicas.context.clock.wall_ms()
+        highest: dict[tuple[str, ...], tuple[int, int]] = {}
+        for replica in tuple(replicas.by_key.values()):
+            state, unstable = replica.state, replica.log.unstable
+            if (
+                unstable.starts
+                and state.leading
+                and (oldest := unstable.oldest(state.high_watermark))
+            ):
+                key = (state.topic, str(state.number))[: len(labels)]
+                age_ms, lag = highest.get(key, (0, 0))
+                highest[key] = (
+                    max(age_ms, now_ms - oldest.start_timestamp_ms),
+                    max(lag, state.high_watermark - replica.last_stable_offset),
+                )
+        ages = GaugeMetricFamily(
+            "millstream_partition_open_transaction_age_seconds",
+            "Time since the first record of the oldest open transaction was appended. Only the "
+            "leader reports it, and only while a transaction is open.",
+            labels=labels,
+        )
+        lags = GaugeMetricFamily(
+            "millstream_partition_last_stable_offset_lag",
+            "Offsets by which the last stable offset is behind the high watermark. Only the leader "
+            "reports it, and only while a transaction is open.",
+            labels=labels,
+        )
+        for key, (age_ms, lag) in highest.items():
+            ages.add_metric(key, age_ms / 1000)
+            lags.add_metric(key, lag)
+        yield from (ages, lags)
 
     def _partitions(self, replicas: Replicas) -> Iterator[Metric]:
         here = tuple(replicas.by_key.values())

@@ -12,6 +12,7 @@ delivers the outcomes that the methods return.
 """
 
 import enum
+from collections import deque
 from collections.abc import Iterable, Mapping
 
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
@@ -82,6 +83,8 @@ class Partition:
         self.written_end_offset = 0
         self.synced_end_offset = 0
         self.high_watermark = 0
+        # On the leader, the offsets of the markers that the high watermark has not passed yet.
+        self.markers: deque[int] = deque()
         # The log end offset at the start of this leader epoch (LESO).
         self.epoch_start_offset = 0
         # The progress of the other replicas in this leader epoch.
@@ -127,16 +130,22 @@ class Partition:
         return outcomes
 
     def begin_epoch(
-        self, leader_epoch: int, start_offset: int, end_offset: int, synced_end_offset: int
+        self,
+        leader_epoch: int,
+        start_offset: int,
+        end_offset: int,
+        synced_end_offset: int,
+        markers: Iterable[int] = (),
     ) -> list[Outcome]:
         """Start to lead, now that the leader epoch and its start offset are durable (invariant 9,
-        durable epochs)."""
+        durable epochs). ``markers`` has the offset of each producer's last marker."""
         if leader_epoch != self.leader_epoch or self.role is not Role.STARTING:
             return []  # A later election has superseded this one.
         self._step(Event.EPOCH_BEGUN)
         self._set_ends(end_offset, synced_end_offset)
         # This is below the log end offset if the epoch began before the log was last opened.
         self.epoch_start_offset = start_offset
+        self.markers = deque(sorted(one for one in markers if one >= self.high_watermark))
         return self._advance()
 
     def _set_ends(self, end_offset: int, synced_end_offset: int) -> None:
@@ -274,6 +283,8 @@ class Partition:
             )
         self.end_offset = end_offset
         self.written_end_offset = min(self.written_end_offset, end_offset)
+        while self.markers and self.markers[-1] >= end_offset:
+            self.markers.pop()
         return self._waiting.truncate(end_offset, failure)
 
     def forget(self, append: Append) -> bool:
@@ -415,9 +426,21 @@ class Partition:
         ends = self.followers.ends
         ends[self.node_id] = own
         mark = high_watermark(self.high_watermark, ends, self.in_sync)
+        if self.markers and mark > self.markers[0]:
+            mark = self._pass_markers(mark)
         if mark > self.end_offset:
             raise ValueError(f"high watermark {mark} passes the log end {self.end_offset}")
         self.high_watermark = mark
         # While the ISR is below its minimum size, appends are not acknowledged even if the high
         # watermark has passed them (invariant 11, acknowledgements).
         return self._waiting.acknowledge(mark if self.in_sync.enough else 0, own)
+
+    def _pass_markers(self, mark: int) -> int:
+        """Limit a new high watermark to the first marker that an in-sync replica has not synced. If
+        a power failure removed an acknowledged marker, nothing would write it again."""
+        ends = {**self.followers.synced_ends(), self.node_id: self.synced_end_offset}
+        synced_end = min(mark, high_watermark(self.high_watermark, ends, self.in_sync))
+        markers = self.markers
+        while markers and markers[0] < synced_end:
+            markers.popleft()
+        return min(mark, markers[0]) if markers else mark

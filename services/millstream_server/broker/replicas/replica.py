@@ -10,6 +10,7 @@ from typing import Protocol
 
 import structlog
 
+from millstream.record import parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
@@ -27,6 +28,7 @@ from millstream_server.storage.model.errors import (
     OffsetOutOfRangeError,
     StorageError,
 )
+from millstream_server.storage.model.markers import Marker, marker_batch
 from millstream_server.storage.model.producers import APPEND, Decision, Verdict
 
 _log = structlog.get_logger()
@@ -42,6 +44,10 @@ _REASON_BY_DECISION = {
     Decision.INVALID_EPOCH: (
         Reason.INVALID_PRODUCER_EPOCH,
         "a newer epoch of the producer id exists",
+    ),
+    Decision.TRANSACTION_OPEN: (
+        Reason.INVALID_TRANSACTION_STATE,
+        "the batch does not belong to the transaction that is open in this partition",
     ),
 }
 # By whether the partition is in fsync mode, and then by whether the append has acks=all.
@@ -156,6 +162,32 @@ class Replica:
         if new:
             self._write(append, batches, size)
         if state.await_ack(append):
+            self._answer(append, None)
+        else:
+            context.expiry.expect(self)
+
+    def append_marker(self, append: Append, marker: Marker) -> None:
+        """Like ``append``, for a marker. It may use the disk's reserve, because an open transaction
+        stalls the partition's consumers."""
+        context, state, data = self._context, self.state, marker_batch(marker)
+        context.disk.take_room(len(data), essential=True)
+        try:
+            batches = [IncomingBatch(data, parse_header(data))]
+            staged = self.log.stage(batches, state.leader_epoch, context.clock.wall_ms())
+        except StorageError as error:
+            raise self.note_failure(error) from None
+        self.log.unstable.release(state.high_watermark)
+        state.appended(staged.end_offset)
+        state.markers.append(staged.base_offset)
+        context.writer.submit(self.log, staged, partial(self._written, append))
+        self.await_offset(append, staged.base_offset)
+
+    def await_offset(self, append: Append, offset: int) -> None:
+        """Complete an append without batches once an offset is below the high watermark."""
+        context = self._context
+        append.last_offset = offset
+        append.deadline_ms = context.clock.monotonic_ms() + context.config.produce_timeout_ms
+        if self.state.await_ack(append):
             self._answer(append, None)
         else:
             context.expiry.expect(self)

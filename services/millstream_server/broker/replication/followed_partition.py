@@ -39,6 +39,7 @@ from millstream_server.storage.model.errors import (
     StorageError,
 )
 from millstream_server.storage.model.follower import EpochRun, take_frames
+from millstream_server.storage.model.markers import is_marker
 
 _log = structlog.get_logger()
 # The backoff while the leader's image or this broker's image is behind. It grows with each retry,
@@ -334,7 +335,12 @@ class FollowedPartition:
             if in_bulk and not bulk.has_turn(self._stage):
                 return
             try:
-                self._context.disk.take_room(size, essential=self.replica.internal)
+                # Markers may use the disk's reserve, as on the leader. They have no records.
+                essential = self.replica.internal or (
+                    not run.batches[0].header.record_count
+                    and all(is_marker(batch.header) for batch in run.batches)
+                )
+                self._context.disk.take_room(size, essential=essential)
                 staged = log.stage_as_follower(run.batches)
             except StorageError as error:
                 self._storage_failed(error)
@@ -369,6 +375,8 @@ class FollowedPartition:
             log.synced_end_offset,
             self._leader_high_watermark,
         )
+        if log.unstable.starts:
+            log.unstable.release(state.high_watermark)
         if not self._unread:
             self.replica.deliver([])
         # Delete the records that the leader has deleted, but only below the high watermark.

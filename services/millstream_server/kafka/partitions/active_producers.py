@@ -46,6 +46,6 @@ def _partition(leaders: Leaders, name: str, number: int) -> describe.PartitionRe
             current_txn_start_offset=_NONE if state.open is None else state.open.start_offset,
         )
         for producer_id, state in log.producers
-        if log.knows_producer(producer_id, now_ms)
+        if not state.batches or log.checks_sequence(producer_id, now_ms)
     ]
     return describe.PartitionResponse(number, active_producers=producers)

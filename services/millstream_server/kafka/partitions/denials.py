@@ -1,6 +1,6 @@
 """How the requests about partitions report denied topics."""
 
-from millstream_server.kafka.protocol.denials import Denial, entries, partitioned
+from millstream_server.kafka.protocol.denials import Denial, Screening, entries, partitioned
 from millstream_server.kafka.protocol.messages import (
     describe_producers,
     fetch,
@@ -8,7 +8,7 @@ from millstream_server.kafka.protocol.messages import (
     produce,
 )
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epochs
-from millstream_server.runtime.rpc.access import TOPIC
+from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 
 
 def _produced(topic: produce.TopicProduceData, denial: Denial) -> produce.TopicProduceResponse:
@@ -40,9 +40,22 @@ def _producers(
     return describe_producers.TopicResponse(topic.name, results)
 
 
-PRODUCE = entries(
+_PRODUCED_TOPICS = entries(
     "topic_data", "responses", _produced, lambda one: (TOPIC, one.name or one.topic_id)
 )
+
+
+def _screen_produce(request: produce.ProduceRequest, screening: Screening) -> None:
+    """A denied transactional id fails every partition."""
+    denial = screening.denied.get((TRANSACTIONAL_ID, request.transactional_id))
+    if denial is None:
+        _PRODUCED_TOPICS(request, screening)
+    else:
+        screening.add("responses", [_produced(topic, denial) for topic in request.topic_data])
+        request.topic_data = ()
+
+
+PRODUCE = _screen_produce
 FETCH = entries("topics", "responses", _fetched, lambda one: (TOPIC, one.topic or one.topic_id))
 LIST_OFFSETS = entries(
     "topics",

@@ -41,6 +41,12 @@ _FINAL = {
     Reason.UNSUPPORTED: ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
     Reason.UNSUPPORTED_CODEC: ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
 }
+# Produce has never had codes of its own for these reasons. Kafka maps them in the same way.
+_OF_TRANSACTIONS = {
+    Reason.CONCURRENT_TRANSACTIONS: ErrorCode.NOT_ENOUGH_REPLICAS,
+    Reason.PRODUCER_FENCED: ErrorCode.INVALID_PRODUCER_EPOCH,
+    Reason.TRANSACTION_ABORTED: ErrorCode.INVALID_PRODUCER_EPOCH,
+}
 # These reasons also close the connection. An application's mistake in one record does not.
 _CLOSING = (Reason.CORRUPT_BATCH, Reason.REQUEST_TOO_LARGE)
 _FIRST_WITH_TOPIC_IDS = 13
@@ -57,6 +63,7 @@ class _Pending(Struct):
     timeout_ms: int
     received_at_s: float
     response: produce.ProduceResponse
+    transactional_id: str
     # The pending partitions, plus one while they are still being submitted.
     left: int = 1
     # False if a log would accept the producer's next batch with any sequence number. That batch
@@ -96,7 +103,14 @@ class Producing:
             exchange.answer(all_refused(request, ErrorCode.INVALID_REQUIRED_ACKS))
             return
         response = produce.ProduceResponse()
-        pending = _Pending(exchange, request.acks, request.timeout_ms, self._time(), response)
+        pending = _Pending(
+            exchange,
+            request.acks,
+            request.timeout_ms,
+            self._time(),
+            response,
+            request.transactional_id or "",
+        )
         parts, is_coming = self._split(request, pending)
         if not is_coming and self._budget.has_room(exchange.request_bytes):
             self._budget.take(exchange.request_bytes, 0)
@@ -175,7 +189,7 @@ class Producing:
             return
         if sequences is not None and (replica := self._leaders.by_key.get((topic_id, number))):
             checked_by_ms = self._leaders.context.clock.monotonic_ms() + _CHECK_MS_MAX
-            pending.next_may_follow &= replica.log.knows_producer(sequences[0], checked_by_ms)
+            pending.next_may_follow &= replica.log.checks_sequence(sequences[0], checked_by_ms)
         self._appender.submit(
             Append(
                 topic_id,
@@ -186,6 +200,7 @@ class Producing:
                 received_at_s=pending.received_at_s,
                 done=partial(self._done, part),
                 from_kafka=True,
+                transactional_id=pending.transactional_id,
             )
         )
 
@@ -219,7 +234,11 @@ class Producing:
     ) -> None:
         self._counters.errors["produce", refusal.reason] += 1
         by_id = pending.exchange.call.version >= _FIRST_WITH_TOPIC_IDS
-        result.error_code = _FINAL.get(refusal.reason) or partition_code(refusal, by_id=by_id)
+        result.error_code = (
+            _FINAL.get(refusal.reason)
+            or _OF_TRANSACTIONS.get(refusal.reason)
+            or partition_code(refusal, by_id=by_id)
+        )
         if isinstance(refusal, InvalidTimestamp):
             result.error_code = ErrorCode.INVALID_TIMESTAMP
         result.base_offset = -1

@@ -20,7 +20,7 @@ from millstream_server.kafka.protocol.messages import (
     produce,
 )
 from millstream_server.kafka.protocol.route import Route
-from millstream_server.runtime.rpc.access import Operation, Resource, topics
+from millstream_server.runtime.rpc.access import Operation, Resource, one_transactional_id, topics
 
 
 def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
@@ -96,7 +96,8 @@ def _reading(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> Dire
 
 
 def _produced_topics(request: produce.ProduceRequest) -> list[Resource]:
-    return topics(one.name or one.topic_id for one in request.topic_data)
+    written = topics(one.name or one.topic_id for one in request.topic_data)
+    return [*one_transactional_id(request), *written] if request.transactional_id else written
 
 
 def _fetched_topics(request: fetch.FetchRequest) -> list[Resource]:

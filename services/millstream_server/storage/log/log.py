@@ -157,13 +157,16 @@ class Log(LogFiles):
             used_ms[producer_id] = now_ms
         return self.producers.check_all(headers, expired)
 
-    def knows_producer(self, producer_id: int, at_ms: int) -> bool:
-        """Return True if the producer is known and has not expired at the given monotonic time."""
+    def checks_sequence(self, producer_id: int, at_ms: int) -> bool:
+        """Return False if the log would accept any sequence number from a Kafka producer at the
+        given monotonic time, because it knows none of the producer's batches or they have
+        expired."""
         self.trim_producers()
         state = self.producers.get(producer_id)
+        if state is None or not state.batches:
+            return False
         silent_ms = at_ms - self._used_ms.get(producer_id, at_ms)
-        expired = silent_ms > self.config.producer_expiry_ms
-        return state is not None and (state.open is not None or not expired)
+        return silent_ms <= self.config.producer_expiry_ms or state.open is not None
 
     def stage(
         self,

@@ -11,7 +11,6 @@ from millstream.record import build_batch, compress, encode_records, parse_heade
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.fetch.decoding import Window, decode_run
-from millstream_server.broker.produce import appender
 from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.conversions import Conversions
@@ -318,7 +317,7 @@ def submit(broker, topic_id, data, from_kafka=True):
         done=lambda _, refusal: ended.set_result(refusal),
         from_kafka=from_kafka,
     )
-    appender.Appender(broker.app.replicas).submit(append)
+    broker.app.appender.submit(append)
     return ended
 
 

@@ -94,7 +94,7 @@ async def test_several_batches_are_appended_as_a_whole(
 ) -> None:
     topic_id = await broker.lead("logs")
     bad = batch_of(b"x", attributes=0x10)
-    assert await producing.reason(topic_id, batch_of(b"a"), bad) == "UNSUPPORTED"
+    assert await producing.reason(topic_id, batch_of(b"a"), bad) == "INVALID_REQUEST"
     result = await producing.ask(topic_id, batch_of(b"a"), batch_of(b"b", b"c"))
     assert result.base_offset == 0
     assert broker.replica("logs").state.end_offset == 3
@@ -192,7 +192,7 @@ async def test_bad_batches_are_refused_and_change_nothing(
         "CORRUPT_BATCH": (bytes(flipped), bomb, lying),
         "UNSUPPORTED_CODEC": (batch_of(b"a", attributes=6),),
         "RECORD_TOO_LARGE": (batch_of(b"v" * 1025),),
-        "UNSUPPORTED": (batch_of(b"a", attributes=0x10),),
+        "INVALID_REQUEST": (batch_of(b"a", attributes=0x10),),
         "INVALID_REQUEST": (batch_of(b"a", attributes=0x20),),
         "UNKNOWN_PRODUCER": (batch_of(b"a", producer_id=1, base_sequence=5),),
     }

@@ -112,11 +112,11 @@ def test_an_unknown_codec_is_refused() -> None:
 
 
 def test_a_batch_that_needs_a_newer_version_is_refused() -> None:
-    assert reason_of(build(b"a", attributes=0x100)) == "UNSUPPORTED"
+    assert reason_of(build(b"a", attributes=0x100)) == "INVALID_REQUEST"
 
 
-def test_transactions_and_foreign_control_batches_are_refused() -> None:
-    assert reason_of(build(b"a", attributes=0x10)) == "UNSUPPORTED"
+def test_transactional_batches_without_an_id_and_foreign_control_batches_are_refused() -> None:
+    assert reason_of(build(b"a", attributes=0x10)) == "INVALID_REQUEST"
     assert reason_of(build(b"a", attributes=0x20)) == "INVALID_REQUEST"
     check(build(b"a", attributes=0x20), wanted=Wanted(control_allowed=True))
 
@@ -185,7 +185,7 @@ def test_producer_fields_without_a_producer_or_out_of_range_are_refused() -> Non
 
 
 def test_one_bad_batch_of_several_spoils_the_request() -> None:
-    assert reason_of(build(b"a"), build(b"a", attributes=0x10)) == "UNSUPPORTED"
+    assert reason_of(build(b"a"), build(b"a", attributes=0x10)) == "INVALID_REQUEST"
 
 
 def test_records_that_take_no_bytes_are_bounded() -> None:

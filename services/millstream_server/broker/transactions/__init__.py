@@ -1,0 +1,1 @@
+"""The part of transactions that the leaders of partitions carry out."""
