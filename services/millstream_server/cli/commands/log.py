@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream.record import CODEC_NAMES
-from millstream.record.batch import SEQUENCE_MODULUS
+from millstream.record import CODEC_NAMES, BatchHeader
+from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     CommandError,
@@ -26,6 +26,7 @@ from millstream_server.cli.records.record_output import RecordWriter
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
 from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.storage.model.markers import is_marker, read_marker
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.segment import LOG_SUFFIX
 
@@ -44,10 +45,12 @@ _DUMP_COLUMNS = (
     Column("codec", "codec"),
     Column("epoch", "leaderEpoch", right=True),
     Column("appended", "appendTime"),
+    Column("transaction", "transaction"),
     Column("format", "format", wide=True),
     Column("producer", "producerId", wide=True, right=True),
     Column("producer epoch", "producerEpoch", wide=True, right=True),
     Column("sequence", "baseSequence", wide=True, right=True),
+    Column("transaction number", "transactionNumber", wide=True, right=True),
     Column("synced end", "syncedEndOffset", wide=True, right=True),
     Column("problem", "problem"),
 )
@@ -83,7 +86,11 @@ def dump(
         int, typer.Option("-n", metavar="N", help="Stop after N batches or records.", min=0)
     ] = 0,
 ) -> None:
-    """Show the batches or the records in segment files."""
+    """Show the batches or the records in segment files.
+
+    The column `transaction` identifies transactional records, and commit and abort markers. With
+    --records, the output includes the records of open and aborted transactions.
+    """
     if records:
         _dump_records(invocation, expand(files), record_format, limit)
         return
@@ -223,8 +230,16 @@ def batch_object(batch: InspectedBatch) -> dict[str, Any]:
         "baseSequence": header.base_sequence % SEQUENCE_MODULUS,
         "syncedEndOffset": header.synced_end_offset,
         "attributes": header.attributes,
+        "transaction": _part_in_transaction(header),
+        "transactionNumber": read_marker(header).number if is_marker(header) else None,
         "problem": batch.problem,
     }
+
+
+def _part_in_transaction(header: BatchHeader) -> str:
+    if is_marker(header):
+        return "commit" if read_marker(header).committed else "abort"
+    return "records" if header.attributes & ATTRIBUTE_TRANSACTIONAL else ""
 
 
 def expand(files: Sequence[str]) -> list[str]:

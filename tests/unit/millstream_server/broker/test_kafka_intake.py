@@ -71,7 +71,7 @@ BAD = {
     "damaged": (GOOD[:-3] + b"xx\0", "CORRUPT_BATCH"),
     "many batches": (GOOD * 65, "INVALID_REQUEST"),
     "old format": (changed(GOOD, magic=1), "UNSUPPORTED"),
-    "transactional": (changed(GOOD, attributes=0x10), "UNSUPPORTED"),
+    "transactional without a producer": (changed(GOOD, attributes=0x10), "INVALID_REQUEST"),
     "control": (changed(GOOD, attributes=0x20), "INVALID_REQUEST"),
     "append time": (changed(GOOD, attributes=0x08), "INVALID_REQUEST"),
     "unknown codec": (changed(GOOD, attributes=5), "UNSUPPORTED_CODEC"),

@@ -192,8 +192,7 @@ async def test_bad_batches_are_refused_and_change_nothing(
         "CORRUPT_BATCH": (bytes(flipped), bomb, lying),
         "UNSUPPORTED_CODEC": (batch_of(b"a", attributes=6),),
         "RECORD_TOO_LARGE": (batch_of(b"v" * 1025),),
-        "INVALID_REQUEST": (batch_of(b"a", attributes=0x10),),
-        "INVALID_REQUEST": (batch_of(b"a", attributes=0x20),),
+        "INVALID_REQUEST": (batch_of(b"a", attributes=0x10), batch_of(b"a", attributes=0x20)),
         "UNKNOWN_PRODUCER": (batch_of(b"a", producer_id=1, base_sequence=5),),
     }
     for reason, batches in cases.items():

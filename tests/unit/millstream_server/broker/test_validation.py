@@ -112,7 +112,7 @@ def test_an_unknown_codec_is_refused() -> None:
 
 
 def test_a_batch_that_needs_a_newer_version_is_refused() -> None:
-    assert reason_of(build(b"a", attributes=0x100)) == "INVALID_REQUEST"
+    assert reason_of(build(b"a", attributes=0x100)) == "UNSUPPORTED"
 
 
 def test_transactional_batches_without_an_id_and_foreign_control_batches_are_refused() -> None:
