@@ -1,4 +1,4 @@
-"""Writes transactions to a log without a broker, and reads them as consumers of both protocols do."""
+"""Writes transactions to a log without a broker, and reads them as consumers do."""
 
 from collections.abc import Iterator, Sequence
 

@@ -1,4 +1,4 @@
-"""A log with transactions agrees with a list of everything that was written, whatever happens to it.
+"""After any operations, a log with transactions agrees with a list of all that was written.
 
 The model never deletes or compacts anything, and derives its state from the whole history.
 """
