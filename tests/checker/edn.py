@@ -7,15 +7,18 @@ the last process reads everything is up to the history.
 
 Records that one call of a producer handed over are one operation, so that whoever judges sees their
 order. Where they did not all end well, each is an operation of its own: the form knows one outcome.
+
+A transaction is one ``:txn`` operation: a poll if it consumed records, and then its sends.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from tests.checker.history import History, Key, Outcome, Poll, Send
+from tests.checker.history import History, Key, Outcome, Poll, Read, Send, Transaction
 
 _NS_PER_S = 1e9
+_TYPES = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.INFO: "info", Outcome.OPEN: "info"}
 
 
 def export(history: History, includes: Callable[[Key], bool] = lambda key: True) -> Iterator[str]:
@@ -52,8 +55,12 @@ class _Export:
                 yield self._send_ends(event, time)
             elif kind == 2:
                 yield from self._poll(event, time)
-            else:
+            elif kind == 3:
                 yield from self._other(event, time)
+            elif kind == 4:
+                yield self._transaction_begins(event, time)
+            else:
+                yield self._transaction_ends(event, time)
 
     def _events(self) -> Iterator[tuple[int, int, float | None, Any]]:
         """(line, kind, seconds if known, event)."""
@@ -71,12 +78,20 @@ class _Export:
         for other in self._history.other:
             if not other[3] or any(map(self._includes, other[3])):
                 yield other[0], 3, None, other
+        for one in self._history.transactions:
+            keys = [*one.reads, *(send.key for send in one.sends)]
+            if keys and all(map(self._includes, keys)):
+                yield one.invoked_line, 4, one.invoked_at, one
+                if one.outcome is Outcome.OPEN:
+                    yield 1 << 62, 5, None, one
+                else:
+                    yield one.completed_line, 5, one.completed_at, one
 
     def _calls(self) -> Iterator[Sequence[Send]]:
         """The sends that are one operation."""
         together: dict[Any, list[Send]] = defaultdict(list)
         for send in self._history.sends:
-            if self._includes(send.key):
+            if self._includes(send.key) and not send.transactional:
                 call = send if send.call is None else (send.process, send.call)
                 together[call].append(send)
         for sends in together.values():
@@ -104,38 +119,60 @@ class _Export:
     def _send_begins(self, sends: Sequence[Send], time: int) -> str:
         idle = self._idle.setdefault(sends[0].process, [])
         process = self._of_call[id(sends[0])] = idle.pop(0) if idle else self._new_process()
-        return _line(process, time, "invoke", "send", self._sent(sends))
+        return _line(process, time, "invoke", "send", _vector(self._sent(sends)))
 
-    def _sent(self, sends: Sequence[Send]) -> str:
+    def _sent(self, sends: Sequence[Send]) -> list[str]:
         records = ((self._key(send.key), self._value(send.key, send.value)) for send in sends)
-        return f"[{' '.join(f'[:send {key} {value}]' for key, value in records)}]"
+        return [f"[:send {key} {value}]" for key, value in records]
+
+    def _written(self, sends: Sequence[Send]) -> list[str]:
+        return [
+            f"[:send {self._key(send.key)} "
+            f"[{'nil' if send.offset is None else send.offset} "
+            f"{self._value(send.key, send.value)}]]"
+            for send in sends
+        ]
 
     def _send_ends(self, sends: Sequence[Send], time: int) -> str:
         outcome, process = sends[0].outcome, self._of_call[id(sends[0])]
         if outcome in (Outcome.OK, Outcome.FAIL):
             self._idle[sends[0].process].append(process)
-        if outcome is Outcome.OK:
-            written = (
-                f"[:send {self._key(send.key)} "
-                f"[{'nil' if send.offset is None else send.offset} "
-                f"{self._value(send.key, send.value)}]]"
-                for send in sends
-            )
-            return _line(process, time, "ok", "send", f"[{' '.join(written)}]")
-        kind = "fail" if outcome is Outcome.FAIL else "info"
-        return _line(process, time, kind, "send", self._sent(sends))
+        steps = self._written(sends) if outcome is Outcome.OK else self._sent(sends)
+        return _line(process, time, _TYPES[outcome], "send", _vector(steps))
+
+    def _transaction_begins(self, one: Transaction, time: int) -> str:
+        # A transaction that consumes is a new process, because its consumer may have gone back.
+        idle = self._idle.setdefault(one.process, [])
+        process = idle.pop(0) if idle and not one.reads else self._new_process()
+        self._of_call[id(one)] = process
+        return _line(process, time, "invoke", "txn", self._requested(one))
+
+    def _requested(self, one: Transaction) -> str:
+        return _vector(["[:poll]"] * bool(one.reads) + self._sent(one.sends))
+
+    def _transaction_ends(self, one: Transaction, time: int) -> str:
+        process = self._of_call[id(one)]
+        if one.outcome in (Outcome.OK, Outcome.FAIL) and not one.reads:
+            self._idle[one.process].append(process)
+        value = self._requested(one)
+        if one.outcome is Outcome.OK:
+            polled = [self._polled(one.reads)] if one.reads else []
+            value = _vector(polled + self._written(one.sends))
+        return _line(process, time, _TYPES[one.outcome], "txn", value)
 
     def _poll(self, poll: Poll, time: int) -> Iterator[str]:
         process = self._process(("reader", poll.process))
         yield _line(process, time, "invoke", "poll", "[[:poll]]")
+        yield _line(process, time, "ok", "poll", f"[{self._polled(poll.reads)}]")
+
+    def _polled(self, by_key: Mapping[Key, Sequence[Read]]) -> str:
         read = ", ".join(
-            f"{self._key(key)} ["
-            + " ".join(f"[{offset} {self._value(key, value)}]" for offset, value in reads)
-            + "]"
-            for key, reads in poll.reads.items()
+            f"{self._key(key)} "
+            + _vector([f"[{offset} {self._value(key, value)}]" for offset, value in reads])
+            for key, reads in by_key.items()
             if self._includes(key)
         )
-        yield _line(process, time, "ok", "poll", f"[[:poll {{{read}}}]]")
+        return f"[:poll {{{read}}}]"
 
     def _other(self, event: tuple[int, Any, str, tuple[Any, ...]], time: int) -> Iterator[str]:
         _, name, kind, keys = event
@@ -152,6 +189,10 @@ class _Export:
         value = "[" + " ".join(str(self._key(key)) for key in keys if self._includes(key)) + "]"
         yield _line(process, time, "invoke", kind, value)
         yield _line(process, time, "ok", kind, value)
+
+
+def _vector(items: Sequence[str]) -> str:
+    return f"[{' '.join(items)}]"
 
 
 def _line(process: int, time: int, kind: str, function: str, value: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 _LINE = re.compile(
     r"\{:process (\d+) :time (\d+) :type :(invoke|ok|fail|info)"
-    r" :f :(send|poll|assign|subscribe|crash) :value (.+)\}"
+    r" :f :(send|poll|txn|assign|subscribe|crash) :value (.+)\}"
 )
 _SENT = re.compile(r"\[:send (\d+) (\d+)\]")
 _WRITTEN = re.compile(r"\[:send (\d+) \[(\d+|nil) (\d+)\]\]")
@@ -15,6 +15,7 @@ _POLLED = re.compile(r"\[\[:poll \{((?:\d+ \[(?:\[\d+ \d+\] ?)*\](?:, )?)*)\}\]\
 _OF_KEY = re.compile(r"(\d+) \[((?:\[\d+ \d+\] ?)*)\]")
 _RECORD = re.compile(r"\[(\d+) (\d+)\]")
 _KEYS = re.compile(r"\[(\d+( \d+)*)?\]")
+_FIRST_POLL = re.compile(r"\[(\[:poll(?: \{.*\})?\]) ")
 _PLAIN = {"poll": "[[:poll]]", "crash": "nil"}
 
 
@@ -23,6 +24,12 @@ def _all(form: "re.Pattern[str]", value: str) -> list[tuple[str, ...]]:
     found = [match.groups() for match in form.finditer(value)]
     whole = "[" + " ".join(match[0] for match in form.finditer(value)) + "]"
     return found if found and whole == value else []
+
+
+def _split(transaction: str) -> tuple[str, str]:
+    """Return the poll of a transaction, which is empty if it has none, and its sends."""
+    poll = _FIRST_POLL.match(transaction)
+    return (f"[{poll[1]}]", f"[{transaction[poll.end() :]}") if poll else ("", transaction)
 
 
 def complaints(lines: Iterable[str]) -> list[str]:
@@ -67,8 +74,9 @@ class _Rules:
         if process in self.doubtful:
             yield f"process {process} goes on after it ended in doubt"
         self.busy[process] = (function, value)
-        if function == "send":
-            sent = _all(_SENT, value)
+        if function in ("send", "txn"):
+            poll, sends = _split(value) if function == "txn" else ("", value)
+            sent = _all(_SENT, sends) if poll in ("", _PLAIN["poll"]) else []
             if not sent:
                 yield f"no send: {value}"
             for record in sent:
@@ -91,10 +99,15 @@ class _Rules:
         if kind == "info":
             self.doubtful.add(process)
         if function == "poll" and kind == "ok":
+            self.last_poller = process
             yield from self._polled(process, value)
-        elif function == "send" and kind == "ok":
-            written = _all(_WRITTEN, value)
-            if _all(_SENT, begun[1]) != [(key, record) for key, _, record in written]:
+        elif function in ("send", "txn") and kind == "ok":
+            (asked_poll, asked), (poll, sends) = _split(begun[1]), _split(value)
+            if poll:
+                yield from self._polled(process, poll)
+            written = _all(_WRITTEN, sends)
+            same = _all(_SENT, asked) == [(key, record) for key, _, record in written]
+            if not same or bool(poll) != bool(asked_poll):
                 yield f"{begun[1]} ended as {value}"
             for key, offset, _ in written:
                 if offset != "nil":
@@ -103,7 +116,6 @@ class _Rules:
             yield f"{begun[1]} ended as {value}"
 
     def _polled(self, process: int, value: str) -> Iterator[str]:
-        self.last_poller = process
         polled = _POLLED.fullmatch(value)
         if polled is None:
             yield f"no poll: {value}"

@@ -4,7 +4,7 @@ A key is a partition, whatever names it; a value is unique per key. Every operat
 place in real-time order.
 """
 
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TypeAlias
@@ -45,6 +45,40 @@ class Send:
     completed_at: float = 0.0
     # Sends with the same number were handed over by one call of their process, in this order.
     call: Hashable = None
+    # A send in a transaction completes when the transaction does, and has the same outcome.
+    transactional: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Transaction:
+    """One transaction. Its process is one producer, which has one transaction at a time."""
+
+    process: Hashable
+    invoked_line: int
+    invoked_at: float
+    # The records that it consumed, and whose offsets it commits for the group of its process.
+    reads: Mapping[Key, Sequence[Read]]
+    sends: list[Send] = field(default_factory=list)
+    # When the commit began. None: the producer has not asked for a commit.
+    commit_line: int | None = None
+    # OK: committed. FAIL: it did not commit and never will.
+    outcome: Outcome = Outcome.OPEN
+    completed_line: int = 0
+    completed_at: float = 0.0
+
+    def __str__(self) -> str:
+        first = f" that sent {self.sends[0].value!r}" if self.sends else ""
+        return f"the transaction of {self.process}{first}"
+
+
+@dataclass(frozen=True, slots=True)
+class Init:
+    """A producer initialized a transactional id, which fences the id's earlier producers."""
+
+    process: Hashable
+    transactional_id: str
+    begun_line: int
+    line: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +149,13 @@ class History:
     drained: list[Drained] = field(default_factory=list)
     # Member → its group; who is in none reads and commits for itself.
     groups: dict[Hashable, Hashable] = field(default_factory=dict)
+    transactions: list[Transaction] = field(default_factory=list)
+    # By process.
+    inits: dict[Hashable, Init] = field(default_factory=dict)
+    # After all producers have stopped: the last stable offset and the high watermark of partitions,
+    # and the offsets of the groups that commit in transactions, by group and partition.
+    final_ends: dict[Key, tuple[int, int]] = field(default_factory=dict)
+    final_offsets: dict[tuple[Hashable, Key], int] = field(default_factory=dict)
     # Anomalies that clients saw themselves: (name, text).
     noted: list[tuple[str, str]] = field(default_factory=list)
     _line: int = 0
@@ -159,6 +200,48 @@ class History:
             raise ValueError(f"{send.value!r} was completed already")
         send.outcome = outcome
         send.completed_line, send.completed_at = self.next_line(), at
+
+    def initialize(self, process: Hashable, transactional_id: str, begun_line: int) -> None:
+        """A producer has initialized its transactional id; it began at ``begun_line``."""
+        self.inits[process] = Init(process, transactional_id, begun_line, self.next_line())
+
+    def begin_transaction(
+        self, process: Hashable, at: float, reads: Mapping[Key, Sequence[Read]] | None = None
+    ) -> Transaction:
+        """A transaction begins, with the records that it has consumed."""
+        transaction = Transaction(process, self.next_line(), at, reads or {})
+        self.transactions.append(transaction)
+        return transaction
+
+    def send_in(self, transaction: Transaction, key: Key, value: Value, at: float) -> Send:
+        """A send begins in a transaction. Set its ``offset`` when it is acknowledged."""
+        send = self.invoke_send(transaction.process, key, value, at, call=transaction)
+        send.transactional = True
+        transaction.sends.append(send)
+        return send
+
+    def begin_commit(self, transaction: Transaction) -> None:
+        """The producer asks for the commit."""
+        transaction.commit_line = self.next_line()
+
+    def end_transaction(
+        self, transaction: Transaction, outcome: Outcome, at: float, error: str = ""
+    ) -> None:
+        """The producer knows the outcome, or knows that it will not learn it."""
+        for send in transaction.sends:
+            send.error = error
+            self._complete(send, outcome, at)
+        transaction.outcome = outcome
+        transaction.completed_line, transaction.completed_at = self.next_line(), at
+
+    def all_polls(self) -> Iterator[Poll]:
+        """Yield the polls, including the reads of transactions. Each of those is an assignment of
+        its own, because a consumer reads the input of an aborted transaction again."""
+        yield from self.polls
+        for one in self.transactions:
+            if one.reads:
+                line = one.invoked_line
+                yield Poll(one.process, one.reads, line, one.invoked_at, assignment=-line)
 
     def assign(
         self,

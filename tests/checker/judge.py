@@ -3,8 +3,7 @@
 The version order of a key is its offsets in order, with the value at each; it is taken from
 acknowledged sends, from sends of unknown outcome that a read proves, and from all polls. Offsets
 may have gaps, so places are counted as indexes in that order. Pure, and linear in the history but
-for sorting. Transactions do not exist yet: what only they can break (precommitted reads, cycles of
-reads and writes) is judged once they do.
+for sorting. The module ``transactions`` has the rules for transactions.
 """
 
 from collections import Counter, defaultdict
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 from tests.checker.commits import judge_commits
 from tests.checker.history import History, Key, Outcome, Poll, Read, Send
 from tests.checker.lag import realtime_lags
+from tests.checker.transactions import judge_transactions
 from tests.checker.versions import Anomaly, Versions
 
 
@@ -40,7 +40,7 @@ class _Judge:
         self._expectations = expectations
         self._sends = {(send.key, send.value): send for send in history.sends}
         self._versions: dict[Key, Versions] = defaultdict(Versions)
-        for poll in history.polls:
+        for poll in history.all_polls():
             for key, reads in poll.reads.items():
                 versions = self._versions[key]
                 for offset, value in reads:
@@ -69,6 +69,12 @@ class _Judge:
             return None
         return self._versions[send.key].read.get(send.value)
 
+    def _is_readable(self, send: Send) -> bool:
+        """True if readers must see the send as soon as it has completed. A committed transaction
+        becomes readable later: after its markers, and after all older transactions have ended."""
+        expected = self._expectations
+        return not send.transactional and expected.visible(send) and not expected.excused(send)
+
     def run(self) -> Iterator[Anomaly]:
         """Every rule in turn."""
         for name, text in self._history.noted:
@@ -84,6 +90,8 @@ class _Judge:
         yield from judge_commits(self._history, self._versions)
         yield from self._owners()
         yield from self._lags()
+        read_all = self._expectations.read_all
+        yield from judge_transactions(self._history, self._versions, read_all=read_all)
 
     def _inconsistent(self, key: Key, versions: Versions) -> Iterator[Anomaly]:
         for offset, values in versions.values.items():
@@ -134,7 +142,7 @@ class _Judge:
 
     def _polls(self) -> Iterator[Anomaly]:
         last: dict[tuple[object, Key], tuple[int, int]] = {}
-        for poll in self._history.polls:
+        for poll in self._history.all_polls():
             for key, reads in poll.reads.items():
                 index = self._versions[key].index
                 yield from self._within(poll, key, reads, index)
@@ -192,10 +200,7 @@ class _Judge:
         acknowledged = sorted(
             (send.completed_line, send.key, _offset(send) + 1)
             for send in self._history.sends
-            if send.outcome is Outcome.OK
-            and send.offset is not None
-            and not self._expectations.excused(send)
-            and self._expectations.visible(send)
+            if send.outcome is Outcome.OK and send.offset is not None and self._is_readable(send)
         )
         known: dict[Key, int] = {}
         asked = sorted(self._history.end_offsets, key=lambda one: one.begun_line)
@@ -228,10 +233,7 @@ class _Judge:
                 until = max(until, (end, period.process), key=lambda one: one[0])
 
     def _lags(self) -> Iterator[Anomaly]:
-        def counts(send: Send) -> bool:
-            return self._expectations.visible(send) and not self._expectations.excused(send)
-
-        for lag in realtime_lags(self._history, counts):
+        for lag in realtime_lags(self._history, self._is_readable):
             if lag.at_end:
                 text = (
                     f"{lag.process} ended at {lag.position}, {lag.seconds:.1f} s after a record "
