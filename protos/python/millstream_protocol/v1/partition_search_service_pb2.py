@@ -26,7 +26,7 @@ from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\"millstream/v1/search_service.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xaa\x01\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x42\x0c\n\n_newest_ms\"3\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"\x84\x03\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCountingB\x0b\n\t_since_msB\x0b\n\t_until_ms\"\x9d\x02\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\"q\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_bound_ms\"\x91\x01\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x0c\n\x04path\x18\x02 \x01(\x0c\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x05 \x01(\x08\"k\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome\"\xc8\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopicB\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\"millstream/v1/search_service.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xc8\x01\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x14has_open_transaction\x18\x07 \x01(\x08\x42\x0c\n\n_newest_ms\"3\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"\x84\x03\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCountingB\x0b\n\t_since_msB\x0b\n\t_until_ms\"\x9d\x02\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\"q\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_bound_ms\"\xcc\x01\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x0c\n\x04path\x18\x02 \x01(\x0c\x12\x10\n\x08position\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x05 \x01(\x08\x12\x39\n\x07\x61\x62orted\x18\x06 \x03(\x0b\x32(.millstream_server.v1.SkippedTransaction\"V\n\x12SkippedTransaction\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x15\n\rmarker_offset\x18\x03 \x01(\x04\"k\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome\"\xc8\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopicB\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,25 +44,27 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETLOGRANGESRESPONSE']._serialized_start=283
   _globals['_GETLOGRANGESRESPONSE']._serialized_end=353
   _globals['_LOGRANGE']._serialized_start=356
-  _globals['_LOGRANGE']._serialized_end=526
-  _globals['_HITPOSITION']._serialized_start=528
-  _globals['_HITPOSITION']._serialized_end=579
-  _globals['_SEARCHSPANREQUEST']._serialized_start=582
-  _globals['_SEARCHSPANREQUEST']._serialized_end=970
-  _globals['_SEARCHSPANRESPONSE']._serialized_start=973
-  _globals['_SEARCHSPANRESPONSE']._serialized_end=1258
-  _globals['_REMAININGSPAN']._serialized_start=1260
-  _globals['_REMAININGSPAN']._serialized_end=1373
-  _globals['_SCANTASK']._serialized_start=1376
-  _globals['_SCANTASK']._serialized_end=1521
-  _globals['_SCANRESULT']._serialized_start=1523
-  _globals['_SCANRESULT']._serialized_end=1630
-  _globals['_SEARCHCURSOR']._serialized_start=1633
-  _globals['_SEARCHCURSOR']._serialized_end=1833
-  _globals['_CURSORTOPIC']._serialized_start=1835
-  _globals['_CURSORTOPIC']._serialized_end=1939
-  _globals['_CURSORPARTITION']._serialized_start=1942
-  _globals['_CURSORPARTITION']._serialized_end=2108
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=2111
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=2345
+  _globals['_LOGRANGE']._serialized_end=556
+  _globals['_HITPOSITION']._serialized_start=558
+  _globals['_HITPOSITION']._serialized_end=609
+  _globals['_SEARCHSPANREQUEST']._serialized_start=612
+  _globals['_SEARCHSPANREQUEST']._serialized_end=1000
+  _globals['_SEARCHSPANRESPONSE']._serialized_start=1003
+  _globals['_SEARCHSPANRESPONSE']._serialized_end=1288
+  _globals['_REMAININGSPAN']._serialized_start=1290
+  _globals['_REMAININGSPAN']._serialized_end=1403
+  _globals['_SCANTASK']._serialized_start=1406
+  _globals['_SCANTASK']._serialized_end=1610
+  _globals['_SKIPPEDTRANSACTION']._serialized_start=1612
+  _globals['_SKIPPEDTRANSACTION']._serialized_end=1698
+  _globals['_SCANRESULT']._serialized_start=1700
+  _globals['_SCANRESULT']._serialized_end=1807
+  _globals['_SEARCHCURSOR']._serialized_start=1810
+  _globals['_SEARCHCURSOR']._serialized_end=2010
+  _globals['_CURSORTOPIC']._serialized_start=2012
+  _globals['_CURSORTOPIC']._serialized_end=2116
+  _globals['_CURSORPARTITION']._serialized_start=2119
+  _globals['_CURSORPARTITION']._serialized_end=2285
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=2288
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=2522
 # @@protoc_insertion_point(module_scope)

@@ -106,10 +106,11 @@ class LogRange(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     NEWEST_MS_FIELD_NUMBER: _builtins.int
+    HAS_OPEN_TRANSACTION_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     end_offset: _builtins.int
-    """The offset after the last readable record. With an error it may be too low, and it is zero if this broker is not the leader."""
+    """The last stable offset. With an error it may be too low, and it is zero if this broker is not the leader."""
     size_bytes: _builtins.int
     """The size of the log."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -118,6 +119,8 @@ class LogRange(_message.Message):
     """An explanation of the error."""
     newest_ms: _builtins.int
     """No readable record has a later timestamp. Unset: not known."""
+    has_open_transaction: _builtins.bool
+    """True if an open transaction hides the records from `end_offset` to the high watermark."""
     def __init__(
         self,
         *,
@@ -127,10 +130,11 @@ class LogRange(_message.Message):
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
         newest_ms: _builtins.int | None = ...,
+        has_open_transaction: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "error", b"error", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
     _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015
@@ -360,6 +364,7 @@ class ScanTask(_message.Message):
     POSITION_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     LOG_APPEND_TIME_FIELD_NUMBER: _builtins.int
+    ABORTED_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
     """The segment file that contains the span, as the operating system names it."""
     position: _builtins.int
@@ -372,6 +377,10 @@ class ScanTask(_message.Message):
     def request(self) -> Global___SearchSpanRequest:
         """The span."""
 
+    @_builtins.property
+    def aborted(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedTransaction]:
+        """The aborted transactions that overlap the span. Their batches are skipped."""
+
     def __init__(
         self,
         *,
@@ -380,14 +389,45 @@ class ScanTask(_message.Message):
         position: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
         log_append_time: _builtins.bool = ...,
+        aborted: _abc.Iterable[Global___SkippedTransaction] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["log_append_time", b"log_append_time", "path", b"path", "position", b"position", "request", b"request", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "log_append_time", b"log_append_time", "path", b"path", "position", b"position", "request", b"request", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+
+@_typing.final
+class SkippedTransaction(_message.Message):
+    """An aborted transaction in one partition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRODUCER_ID_FIELD_NUMBER: _builtins.int
+    FIRST_OFFSET_FIELD_NUMBER: _builtins.int
+    MARKER_OFFSET_FIELD_NUMBER: _builtins.int
+    producer_id: _builtins.int
+    """Id of its producer."""
+    first_offset: _builtins.int
+    """Offset of its first record."""
+    marker_offset: _builtins.int
+    """Offset of its abort marker."""
+    def __init__(
+        self,
+        *,
+        producer_id: _builtins.int = ...,
+        first_offset: _builtins.int = ...,
+        marker_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_offset", b"first_offset", "marker_offset", b"marker_offset", "producer_id", b"producer_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SkippedTransaction: _TypeAlias = SkippedTransaction  # noqa: Y015
 
 @_typing.final
 class ScanResult(_message.Message):

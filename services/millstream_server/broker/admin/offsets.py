@@ -10,6 +10,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.deletions import until_deleted
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.isolation import READ_UNCOMMITTED, Isolation, grpc_isolation
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -41,6 +42,7 @@ class Offsets:
     ) -> pb.ListOffsetsResponse:
         """Look up offsets. Each query succeeds or fails on its own."""
         _check_count(len(request.queries), "queries")
+        isolation = grpc_isolation(request.isolation_level)
         await self._routing.catch_up(
             (query.topic_id or query.topic, [query.partition]) for query in request.queries
         )
@@ -55,7 +57,7 @@ class Offsets:
                 if leader is not None:
                     remote.setdefault(leader, []).append(index)
                     continue
-                answers[index] = await self._look_up(topic, query)
+                answers[index] = await self._look_up(topic, query, isolation)
             except ServiceError as error:
                 answers[index] = self._failed_answer(query, error)
 
@@ -65,7 +67,9 @@ class Offsets:
                 stub = self._peers.stub(self._routing.image, leader)
                 call = forward(
                     stub.ListOffsets,
-                    pb.ListOffsetsRequest(queries=queries, forwarded=True),
+                    pb.ListOffsetsRequest(
+                        queries=queries, forwarded=True, isolation_level=request.isolation_level
+                    ),
                     caller,
                     self._context.config.forward_timeout_ms / 1000,
                 )
@@ -90,10 +94,12 @@ class Offsets:
             )
         return topic
 
-    async def _look_up(self, topic: TopicState, query: pb.OffsetQuery) -> pb.OffsetAnswer:
+    async def _look_up(
+        self, topic: TopicState, query: pb.OffsetQuery, isolation: Isolation
+    ) -> pb.OffsetAnswer:
         replica = self._replicas.find(topic.topic_id, query.partition)
-        end_offset = self._reader.latest_offset(replica)
-        offset, time = await resolve(self._reader, replica, query.position, end_offset)
+        end_offset = self._reader.latest_offset(replica, isolation)
+        offset, time = await resolve(self._reader, replica, isolation, query.position, end_offset)
         self._context.check_session()
         return pb.OffsetAnswer(
             topic=topic.name,
@@ -157,7 +163,7 @@ class Offsets:
             response = await unless_fenced(call, leader, lambda: self._routing.image)
             return response.results[0]
         replica = self._replicas.find(topic.topic_id, deletion.partition)
-        latest = self._reader.latest_offset(replica)
+        latest = self._reader.latest_offset(replica, READ_UNCOMMITTED)
         before = deletion.before_offset if deletion.HasField("before_offset") else latest
         if before > latest:
             raise ServiceError(
@@ -209,7 +215,7 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
 
 
 async def resolve(
-    reader: Reader, replica: Replica, position: pb.Position, end_offset: int
+    reader: Reader, replica: Replica, isolation: Isolation, position: pb.Position, end_offset: int
 ) -> tuple[int | None, int | None]:
     """Return the offset and timestamp of a position, in a log that is readable to ``end_offset``.
 
@@ -221,7 +227,7 @@ async def resolve(
     if kind == "latest":
         return end_offset, None
     if kind == "last":
-        return max(end_offset - position.last, replica.log.start_offset), None
+        return await reader.find_last(replica, isolation, position.last, end_offset), None
     if kind == "offset":
         replica.check_offset(position.offset)
         return position.offset, None

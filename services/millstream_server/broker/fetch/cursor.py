@@ -5,6 +5,7 @@ from typing import Protocol
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_header
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation
 from millstream_server.broker.replicas.push_queue import PushedPartition
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
@@ -25,7 +26,15 @@ class CursorOwner(Protocol):
 class Cursor(PushedPartition):
     """The next offset to push, and the offset at which to stop."""
 
-    __slots__ = ("_reader", "nearest_replica_id", "offset", "owner", "stop_offset", "token")
+    __slots__ = (
+        "_isolation",
+        "_reader",
+        "nearest_replica_id",
+        "offset",
+        "owner",
+        "stop_offset",
+        "token",
+    )
 
     def __init__(
         self,
@@ -33,6 +42,7 @@ class Cursor(PushedPartition):
         position: pb.FetchPosition,
         owner: CursorOwner,
         reader: Reader,
+        isolation: Isolation,
         nearest_replica_id: int | None = None,
     ) -> None:
         """``nearest_replica_id``: another replica that the client may read from, sent with the
@@ -40,6 +50,7 @@ class Cursor(PushedPartition):
         super().__init__((position.topic_id, position.partition), replica)
         self.owner = owner
         self._reader = reader
+        self._isolation = isolation
         self.token = position.token
         self.offset = position.offset
         self.stop_offset = position.stop_offset if position.HasField("stop_offset") else NO_STOP
@@ -56,7 +67,8 @@ class Cursor(PushedPartition):
     @property
     def has_records(self) -> bool:
         """True if there is something to read now."""
-        return self.offset < min(self._reader.end_offset(self.replica), self.stop_offset)
+        end_offset = self._reader.end_offset(self.replica, self._isolation)
+        return self.offset < min(end_offset, self.stop_offset)
 
     @property
     def pushed(self) -> bool:
@@ -76,24 +88,34 @@ class Cursor(PushedPartition):
     def read_newest(self, bytes_max: int) -> Run | None:
         """See ``PushedPartition``."""
         replica = self.replica
-        end_offset = self._reader.end_offset(replica)
+        end_offset = self._reader.end_offset(replica, self._isolation)
         if end_offset > self.stop_offset or replica.settings.was_retyped:
             return None
         run = replica.log.read_recent(self.offset, bytes_max, end_offset)
-        return (
-            run if run is not None and run.next_offset == end_offset and not run.has_kafka else None
-        )
+        if run is None or run.next_offset != end_offset or run.has_kafka:
+            return None
+        # This is ``Reader.aborted``, without the cost of one more call.
+        log = replica.log
+        if self._isolation is READ_COMMITTED and (
+            log.aborted_between(self.offset, end_offset) or self.offset < log.start_offset
+        ):
+            return None
+        return run
 
     def read(self, offset: int, bytes_max: int) -> Run:
         """Read batches, and convert those of Kafka producers. Any thread."""
         reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
-        run = reader.read(replica, offset, bytes_max, stop_offset, verified=not self.trusted)
+        run = reader.read(
+            replica, self._isolation, offset, bytes_max, stop_offset, verified=not self.trusted
+        )
         return reader.to_columnar(replica, run, bytes_max, stop_offset) if run.has_kafka else run
 
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
         """Like ``read``, but return None if the conversion is too slow for the event loop."""
         reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
-        run = reader.read(replica, offset, bytes_max, stop_offset, verified=not self.trusted)
+        run = reader.read(
+            replica, self._isolation, offset, bytes_max, stop_offset, verified=not self.trusted
+        )
         if not run.has_kafka:
             return run
         if not reader.converts_quickly(replica, run):
@@ -104,7 +126,9 @@ class Cursor(PushedPartition):
         """Estimate how many bytes the client may read now."""
         if self.loaded is not None:
             return len(self.loaded.data)
-        return self._reader.readable_bytes(self.replica, self.offset, self.stop_offset)
+        return self._reader.readable_bytes(
+            self.replica, self._isolation, self.offset, self.stop_offset
+        )
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
         """Move past a run that is being sent, and return its entry."""
@@ -117,7 +141,7 @@ class Cursor(PushedPartition):
         )
 
     def progress(self) -> tuple[bytes, ...]:
-        """Return an entry with only the high watermark and the log start offset."""
+        """Return an entry with only the partition's offsets."""
         return encode_entry(self._header(self.replica.settings.log_append_time))
 
     def _header(self, log_append_time: bool, cost_bytes: int = 0) -> bytes:
@@ -125,10 +149,12 @@ class Cursor(PushedPartition):
         state = self.replica.state
         nearest, self.nearest_replica_id = self.nearest_replica_id, None
         high_watermark, log_start_offset = self.tell_progress()
+        stable_offset = self.replica.last_stable_offset
         return progress_header(
             *self.key,
             self.token,
             high_watermark=high_watermark,
+            last_stable_offset=None if stable_offset == high_watermark else stable_offset,
             log_start_offset=log_start_offset,
             leader_epoch=state.leader_epoch,
             log_append_time=log_append_time,

@@ -9,6 +9,7 @@ from millstream_server.broker.fetch.cursor import Cursor
 from millstream_server.broker.fetch.fetch_wire import encode_entry, error_header
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.fetch.position import TruncatedLog, check_position
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, grpc_isolation
 from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushQueue, join_entries
 from millstream_server.broker.replicas.registry import Replicas
@@ -50,6 +51,7 @@ class FetchStream:
         # The cursors whose partitions have changed since the last message.
         self._moved: dict[Cursor, None] = {}
         self._settings: pb.FetchSettings | None = None
+        self._isolation = READ_COMMITTED
         self._held_since_ms: int | None = None
         self._hold_timer: asyncio.TimerHandle | None = None
         self._progress: PendingProgress[Cursor] = PendingProgress(
@@ -90,6 +92,7 @@ class FetchStream:
         return len(self._notices) >= self._config.fetch_positions_max
 
     def _take_settings(self, settings: pb.FetchSettings) -> None:
+        self._isolation = grpc_isolation(settings.isolation_level)
         self._settings = settings
         if settings.max_partition_bytes:
             self._pushes.turn_bytes_max = settings.max_partition_bytes
@@ -108,7 +111,8 @@ class FetchStream:
         try:
             replica = self._replicas.find_any(*key)
             check_position(replica, position)
-            cursor = Cursor(replica, position, self, self._replicas.reader, self._nearest(replica))
+            reader, nearest = self._replicas.reader, self._nearest(replica)
+            cursor = Cursor(replica, position, self, reader, self._isolation, nearest)
         except ServiceError as error:
             self._send_error(key, position.token, error)
             return

@@ -27,6 +27,7 @@ def progress_header(
     log_start_offset: int,
     leader_epoch: int,
     log_append_time: bool,
+    last_stable_offset: int | None = None,
     cost_bytes: int = 0,
     nearest_replica_id: int | None = None,
 ) -> bytes:
@@ -39,6 +40,7 @@ def progress_header(
         log_start_offset=log_start_offset,
         leader_epoch=leader_epoch,
         log_append_time=log_append_time,
+        last_stable_offset=last_stable_offset,
         cost_bytes=cost_bytes,
         nearest_replica_id=nearest_replica_id,
     ).SerializeToString()

@@ -12,6 +12,7 @@ from millstream_server.broker.admin.offsets import resolve
 from millstream_server.broker.fetch.decoding import Decoded, Window, decode_run
 from millstream_server.broker.fetch.position import check_position
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.replicas.isolation import grpc_isolation
 from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import has_append_time
@@ -56,6 +57,7 @@ class LocalReading:
         self._reader = reader
         self._replicas = replicas
         self._request = request
+        self._isolation = grpc_isolation(request.isolation_level)
         self._text = request.text
         self._wake = asyncio.Event()
         self._error: ServiceError | None = None
@@ -87,7 +89,8 @@ class LocalReading:
                 idle = True
                 for position in positions:
                     # Positions that have reached their stop offset were removed above.
-                    if position.next_offset >= self._reader.end_offset(position.replica):
+                    end_offset = self._reader.end_offset(position.replica, self._isolation)
+                    if position.next_offset >= end_offset:
                         continue
                     idle = False
                     decoded = await self._read(position)
@@ -105,20 +108,20 @@ class LocalReading:
                 replica.readers.pop(self, None)
 
     async def _start(self, replica: Replica) -> _Position:
-        end_offset = self._reader.latest_offset(replica)
-        request = self._request
+        reader, isolation, request = self._reader, self._isolation, self._request
+        end_offset = reader.latest_offset(replica, isolation)
         if request.HasField("last_epoch"):
             _check_history(replica, request.start.offset, request.last_epoch)
         start: int | None = end_offset
         if request.HasField("start"):
-            start, _ = await resolve(self._reader, replica, request.start, end_offset)
+            start, _ = await resolve(reader, replica, isolation, request.start, end_offset)
         position = _Position(replica, end_offset if start is None else start)
         if request.HasField("stop"):
             stop = request.stop
             if stop.WhichOneof("kind") == "offset":
                 position.stop_offset = stop.offset
             else:
-                found, _ = await resolve(self._reader, replica, stop, end_offset)
+                found, _ = await resolve(reader, replica, isolation, stop, end_offset)
                 if found is not None:
                     position.stop_offset = found
                 else:  # No record has reached that timestamp yet.
@@ -144,11 +147,16 @@ class LocalReading:
         """Return the size of the batches that were read, and their records. Runs on the pool."""
         bytes_max = self._config.subscribe_message_bytes
         run = self._reader.read(
-            replica, window.start_offset, bytes_max, window.stop_offset, verified=True
+            replica,
+            self._isolation,
+            window.start_offset,
+            bytes_max,
+            window.stop_offset,
+            verified=True,
         )
         log_append_time = has_append_time(run, replica.settings)
         decoded = decode_run(run.data, window, text=self._text, log_append_time=log_append_time)
-        return len(run.data), decoded
+        return run.stored_bytes or len(run.data), decoded
 
 
 def _check_history(replica: Replica, offset: int, last_epoch: int) -> None:

@@ -20,6 +20,7 @@ from millstream_server.broker.fetch.local_reading import LocalReading, Read
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
+from millstream_server.broker.replicas.isolation import grpc_isolation
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
@@ -47,6 +48,7 @@ class Subscribing:
         self, request: pb.SubscribeRequest, caller: Caller
     ) -> AsyncIterator[pb.SubscribeResponse]:
         """Yield the records in response messages. Raises ServiceError."""
+        grpc_isolation(request.isolation_level)  # An older leader would not check it.
         for name in ("start", "stop"):
             if request.HasField(name):  # Modifying an absent field would create it.
                 settle_position(getattr(request, name), self._context.clock.wall_ms())
@@ -111,6 +113,7 @@ class Subscribing:
             start=pb.Position(last=request.newest),
             stop=pb.Position(latest=True),
             text=request.text,
+            isolation_level=request.isolation_level,
         )
         found: dict[int, list[pb.SubscribedRecord]] = {}
         size = 0

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from collections.abc import Iterator
 from operator import attrgetter
 from threading import Lock
-from typing import NoReturn, Protocol
+from typing import Protocol
 
 from millstream.record import (
     BatchHeader,
@@ -22,7 +22,7 @@ from millstream.record import (
 from millstream.record.batch import Frame
 from millstream_metadata.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.replicas.runs import has_append_time
+from millstream_server.broker.replicas.runs import has_append_time, raise_corruption
 from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.log import Log
@@ -69,7 +69,9 @@ class Conversions:
         size = records = 0
         for frame, header in _batches(log, run):
             if header.is_kafka:
-                pieces += unwrap(run.data[frame.start : frame.end], dated) or _damaged(log, run)
+                pieces += unwrap(run.data[frame.start : frame.end], dated) or raise_corruption(
+                    log, run
+                )
                 continue
             for part in self._converted(log, run, frame, (log.key, header, dated)):
                 pieces.append(part.data)
@@ -103,7 +105,8 @@ class Conversions:
                 break
         data = b"".join([part.data for part in taken])
         first, end = taken[0].base_offset, taken[-1].next_offset
-        stored = len(run.data) * (end - first) // max(1, run.next_offset - run.first_offset)
+        stored = run.stored_bytes or len(run.data)
+        stored = stored * (end - first) // max(1, run.next_offset - run.first_offset)
         return Run(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)
 
     def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
@@ -149,7 +152,7 @@ def _batches(log: Log, run: Run) -> Iterator[tuple[Frame, BatchHeader]]:
         for frame in iterate_frames(run.data):
             yield frame, parse_header(run.data, frame.batch_start, frame.end)
     except CorruptBatchError:
-        _damaged(log, run)
+        raise_corruption(log, run)
 
 
 def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
@@ -162,20 +165,9 @@ def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
             return to_columnar(batch, header)
         return to_kafka(batch, header, log_append_time=dated)
     except CorruptBatchError:
-        _damaged(log, run)
+        raise_corruption(log, run)
     except ValueError as error:
         raise ServiceError(
             Reason.CORRUPT_BATCH,
             f"the batch at offset {header.base_offset} cannot be read: {error}",
         ) from None
-
-
-def _damaged(log: Log, run: Run) -> NoReturn:
-    """Reread the run with verification, so that the log detects the corruption itself and goes
-    offline, as it does after any other read."""
-    log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
-    raise ServiceError(
-        Reason.STORAGE_ERROR,
-        f"the data read at offset {run.read_offset} is corrupt",
-        indeterminate=False,
-    )

@@ -199,7 +199,8 @@ class PushQueue(Generic[P]):
                 self.add(one)
                 continue
             self.credit.bytes_left -= size
-            space -= size + _ENTRY_BYTES
+            # Aborted batches are not sent, but reading them takes time.
+            space -= max(size, run.stored_bytes) + _ENTRY_BYTES
             one.trusted = True
             yield one, run
             if one.has_records:

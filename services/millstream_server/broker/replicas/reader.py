@@ -4,7 +4,8 @@
 does three things for them:
 
 - It decides how far a client may read. ``Reader.end_offset`` is the only place that does so.
-- It reads batches below that offset, and converts them to the client's format.
+- It reads batches below that offset, and converts them to the client's format. With read_committed,
+  it hides aborted batches from a gRPC client, and lists their transactions for a Kafka client.
 - It decides where a read runs. Recent records are read on the event loop, the newest from memory.
   Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
   (``ColdReads``).
@@ -13,29 +14,42 @@ Followers use only the third part, because they read up to the log end offset.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
+from operator import itemgetter
 from typing import Generic, TypeVar, TypeVarTuple, cast
 
+from msgspec.structs import replace
+
+from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import (
     has_append_time,
     has_records,
     of_one_timestamp_type,
+    raise_corruption,
     read_run,
+    record_ranges,
 )
+from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.spans import FileRange, Span
 from millstream_server.storage.log.timestamp_search import FoundOffset
-from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
-# Batches in Kafka's format, as pieces to be concatenated, and the offset after the last batch.
-KafkaBatches = tuple[list[bytes | memoryview], int]
+# Batches in Kafka's format, as pieces to be concatenated, the offset after the last batch, and the
+# aborted transactions that a read_committed client must drop from them.
+KafkaBatches = tuple[list[bytes | memoryview], int, Sequence[Aborted]]
+# The most bytes that are read to find the last records of a log, and the size of each read.
+_COUNTED_BYTES_MAX = 16 * 1024 * 1024
+_COUNTED_RUN_BYTES = 1024 * 1024
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -89,34 +103,50 @@ class Reader:
 
     # How far a client may read
 
-    def end_offset(self, replica: Replica) -> int:
+    def end_offset(self, replica: Replica, isolation: Isolation) -> int:
         """Return the offset below which clients may read (invariant 18, visibility). Any thread."""
+        if isolation is READ_COMMITTED:
+            return replica.last_stable_offset
         return replica.state.high_watermark
 
-    def readable_bytes(self, replica: Replica, offset: int, stop_offset: int = NO_STOP) -> int:
+    def aborted(self, replica: Replica, start_offset: int, end_offset: int) -> Sequence[Aborted]:
+        """Return the aborted transactions that overlap a range below the last stable offset. Any
+        thread."""
+        log = replica.log
+        aborted = log.aborted_between(start_offset, end_offset)
+        # Retention also removes transactions from the index, even if their batches were just read.
+        if start_offset < log.start_offset:
+            raise OffsetOutOfRangeError(start_offset, log.start_offset, end_offset)
+        return aborted
+
+    def readable_bytes(
+        self, replica: Replica, isolation: Isolation, offset: int, stop_offset: int = NO_STOP
+    ) -> int:
         """Estimate the bytes that a client may read from ``offset``, using the log's mean record
         size."""
         log = replica.log
-        records = min(self.end_offset(replica), stop_offset) - offset
+        records = min(self.end_offset(replica, isolation), stop_offset) - offset
         return records * log.size_bytes // max(1, log.written_end_offset - log.start_offset)
 
     # Offset lookups
 
-    def latest_offset(self, replica: Replica) -> int:
+    def latest_offset(self, replica: Replica, isolation: Isolation) -> int:
         """Return the end offset for an offset lookup. Raises ServiceError if this broker may have
         been replaced as leader, or if a previous leader may have returned a higher offset
         (invariants 3 and 18)."""
         replica.check_readable()
         self._context.check_session()
         replica.state.check_high_watermark_current()
-        return self.end_offset(replica)
+        return self.end_offset(replica, isolation)
 
-    def latest_offset_on_arrival(self, replica: Replica, end_on_arrival: int) -> int:
+    def latest_offset_on_arrival(
+        self, replica: Replica, isolation: Isolation, end_on_arrival: int
+    ) -> int:
         """Return ``latest_offset`` for a request that had to wait, so that its consumer does not
         skip the records that were appended during the wait. ``end_on_arrival`` is ``end_offset``
         when the request arrived, or 0 if this broker was not the leader then."""
         earliest = max(end_on_arrival, replica.state.epoch_start_offset, replica.log.start_offset)
-        return min(self.latest_offset(replica), earliest)
+        return min(self.latest_offset(replica, isolation), earliest)
 
     async def find_by_timestamp(
         self, replica: Replica, timestamp_ms: int, latest_offset: int
@@ -131,19 +161,62 @@ class Reader:
         ServiceError."""
         return await self._look_up(replica, partial(replica.log.find_newest, latest_offset))
 
+    async def find_last(
+        self, replica: Replica, isolation: Isolation, count: int, latest_offset: int
+    ) -> int:
+        """Return the offset of the last ``count`` records below ``latest_offset``. Markers and
+        hidden batches do not count, unless finding them takes too much reading. Raises
+        ServiceError."""
+        log = replica.log
+        offset = latest_offset - count
+        if (
+            count
+            and offset > log.start_offset
+            and self.readable_bytes(replica, isolation, offset) < _COUNTED_BYTES_MAX
+        ):
+            job = partial(self._count_back, replica, isolation, count, latest_offset)
+            offset, _ = await self.read_on_pool(replica, offset, job, itemgetter(1))
+        return max(offset, log.start_offset)
+
+    def _count_back(
+        self, replica: Replica, isolation: Isolation, count: int, end: int
+    ) -> tuple[int, int]:
+        """Return the offset for ``find_last``, and the bytes that were read. A log can only be read
+        forwards, so this reads growing windows, each of which ends where the last one began."""
+        window, size = count, 0
+        with suppress(OffsetOutOfRangeError):  # Retention has deleted the earlier records.
+            while (start := max(end - window, replica.log.start_offset)) < end:
+                found: list[range] = []
+                offset = start
+                while offset < end:
+                    run = self.read(
+                        replica, isolation, offset, _COUNTED_RUN_BYTES, end, verified=True
+                    )
+                    size += run.stored_bytes or len(run.data)
+                    if not run.data or size > _COUNTED_BYTES_MAX:
+                        return end - count, size
+                    found += record_ranges(run, start, end)
+                    offset = run.next_offset
+                for offsets in reversed(found):
+                    if len(offsets) >= count:
+                        return offsets[-count], size
+                    count -= len(offsets)
+                end, window = start, 2 * window
+        return 0, size
+
     # Searches, whose workers read the files themselves
 
     async def locate(
         self, replica: Replica, start_offset: int, end_offset: int, bytes_max: int
     ) -> FileRange | list[Span]:
-        """Call ``Log.locate`` for offsets that a client may read. Raises ServiceError."""
-        assert end_offset <= self.end_offset(replica)
+        """Call ``Log.locate`` for offsets below the last stable offset. Raises ServiceError."""
+        assert end_offset <= self.end_offset(replica, READ_COMMITTED)
         locate = partial(replica.log.locate, start_offset, end_offset, bytes_max)
         return await self._look_up(replica, locate)
 
     async def verify(self, replica: Replica, offset: int, size_bytes: int) -> None:
         """Read batches from their file only to verify their checksums. Raises ServiceError."""
-        end_offset = self.end_offset(replica)
+        end_offset = self.end_offset(replica, READ_COMMITTED)
         read = partial(replica.log.read, offset, size_bytes, end_offset, verified=True)
         await self._look_up(replica, read)
 
@@ -158,6 +231,7 @@ class Reader:
     def read(
         self,
         replica: Replica,
+        isolation: Isolation,
         offset: int,
         bytes_max: int,
         stop_offset: int = NO_STOP,
@@ -166,8 +240,29 @@ class Reader:
     ) -> Run:
         """Return stored batches of one timestamp type, starting with the batch that contains
         ``offset``. A batch that extends beyond ``stop_offset`` is returned alone. If ``verified``
-        is true, the checksums are verified. Any thread."""
-        log, end_offset = replica.log, self.end_offset(replica)
+        is true, the checksums are verified. With read_committed, placeholders replace the aborted
+        batches. Any thread."""
+        run = self._read_stored(replica, isolation, offset, bytes_max, stop_offset, verified)
+        if isolation is READ_UNCOMMITTED or not run.data:
+            return run
+        if not (aborted := self.aborted(replica, offset, run.next_offset)):
+            return run
+        try:
+            data = AbortedBatches(aborted).hidden_in(run.data)
+        except CorruptBatchError:
+            raise_corruption(replica.log, run)
+        return replace(run, data=data, stored_bytes=len(run.data))
+
+    def _read_stored(
+        self,
+        replica: Replica,
+        isolation: Isolation,
+        offset: int,
+        bytes_max: int,
+        stop_offset: int = NO_STOP,
+        verified: bool = True,
+    ) -> Run:
+        log, end_offset = replica.log, self.end_offset(replica, isolation)
         run = read_run(log, offset, bytes_max, min(end_offset, stop_offset), verified=verified)
         if not run.data and stop_offset < end_offset:
             run = read_run(log, offset, 1, end_offset, verified=verified)
@@ -182,34 +277,55 @@ class Reader:
         return self._context.conversions.for_grpc(replica, run, bytes_max, stop_offset)
 
     def read_kafka_quickly(
-        self, replica: Replica, offset: int, bytes_max: int, may_convert: bool
+        self, replica: Replica, isolation: Isolation, offset: int, bytes_max: int, may_convert: bool
     ) -> KafkaBatches | None:
         """Like ``read_kafka``, but return None if the batches need a conversion that is too slow
         for the event loop, or any conversion if ``may_convert`` is false. Any thread."""
-        run = self.read(replica, offset, bytes_max, verified=True)
+        run = self._read_stored(replica, isolation, offset, bytes_max)
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
-            return pieces, run.next_offset
+            return self._with_aborted(replica, isolation, run, pieces, run.next_offset)
         conversions = self._context.conversions
         if may_convert and has_records(run) and conversions.is_quick(replica, run, for_kafka=True):
-            return conversions.for_kafka(replica, run)
+            return self._with_aborted(replica, isolation, run, *conversions.for_kafka(replica, run))
         return None
 
-    def read_kafka(self, replica: Replica, offset: int, bytes_max: int) -> KafkaBatches:
+    def read_kafka(
+        self, replica: Replica, isolation: Isolation, offset: int, bytes_max: int
+    ) -> KafkaBatches:
         """Return batches in Kafka's format. Their checksums are always verified, because librdkafka
         does not verify them by default. Any thread."""
-        run = self.read(replica, offset, bytes_max, verified=True)
+        run = self._read_stored(replica, isolation, offset, bytes_max)
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
-            return pieces, run.next_offset
+            return self._with_aborted(replica, isolation, run, pieces, run.next_offset)
         # After ten responses without a record, librdkafka assumes that a record is too large. So
         # skip batches without records, except for the last ones, which move the client to the end.
         while not has_records(run):
-            following = self.read(replica, run.next_offset, bytes_max, verified=True)
+            following = self._read_stored(replica, isolation, run.next_offset, bytes_max)
             if not following.data:
                 break
             run = following
-        return self._context.conversions.for_kafka(replica, run)
+        pieces, next_offset = self._context.conversions.for_kafka(replica, run)
+        return self._with_aborted(replica, isolation, run, pieces, next_offset)
+
+    def _with_aborted(
+        self,
+        replica: Replica,
+        isolation: Isolation,
+        run: Run,
+        pieces: list[bytes | memoryview],
+        next_offset: int,
+    ) -> KafkaBatches:
+        """Add the aborted transactions that have records in the run. A client drops a producer's
+        batches from the listed offset until it sees the abort marker. So a transaction without
+        records is not listed: compaction may have removed its marker too."""
+        aborted: Sequence[Aborted] = ()
+        if isolation is READ_COMMITTED and pieces:
+            aborted = self.aborted(replica, run.read_offset, next_offset)
+        if aborted:
+            aborted = AbortedBatches(aborted).transactions_in(run.data)
+        return pieces, next_offset, aborted
 
     # Where a read runs
 

@@ -5,16 +5,23 @@ This reads only the lengths of the frames and a few fields at fixed positions (s
 """
 
 from collections.abc import Iterator
+from typing import NoReturn
 
 from msgspec.structs import replace
 
 from millstream.record import iterate_frames, parse_header
-from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, frame_prefix
+from millstream.record.batch import (
+    ATTRIBUTE_CONTROL,
+    ATTRIBUTE_KAFKA,
+    frame_prefix,
+)
 from millstream.record.wire import decode_varint
 from millstream_metadata.topic_config import TopicSettings
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.markers import MARKER_ATTRIBUTES
 from millstream_server.storage.model.run import Run
 
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
@@ -35,6 +42,17 @@ def read_run(log: Log, offset: int, bytes_max: int, end_offset: int, *, verified
     """Return the run at ``offset``, from memory or else with ``Log.read``."""
     return log.read_recent(offset, bytes_max, end_offset) or measure(
         log.read(offset, bytes_max, end_offset, verified=verified), offset
+    )
+
+
+def raise_corruption(log: Log, run: Run) -> NoReturn:
+    """Reread the run with verification, so that the log detects the corruption itself and goes
+    offline, as it does after any other read."""
+    log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
+    raise ServiceError(
+        Reason.STORAGE_ERROR,
+        f"the data read at offset {run.read_offset} is corrupt",
+        indeterminate=False,
     )
 
 
@@ -73,12 +91,26 @@ def of_one_timestamp_type(run: Run) -> Run:
 
 
 def has_records(run: Run) -> bool:
-    """False if the run has only control batches, and batches that compaction has emptied."""
+    """True if the run has a record in Kafka's format. There, a transaction marker is a record, but
+    other control batches and batches that compaction has emptied have none."""
     data = run.data
-    return any(
-        _field(data, start, _RECORD_COUNT) and not data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL
-        for _, start in _frames(data)
-    )
+    for _, start in _frames(data):
+        kind = data[start + _LOW_ATTRIBUTES] & MARKER_ATTRIBUTES
+        if kind == MARKER_ATTRIBUTES:
+            return True
+        if kind != ATTRIBUTE_CONTROL and _field(data, start, _RECORD_COUNT):
+            return True
+    return False
+
+
+def record_ranges(run: Run, start_offset: int, end_offset: int) -> Iterator[range]:
+    """Yield the offsets of each batch that is not a control batch, limited to the given range."""
+    data = run.data
+    for _, start in _frames(data):
+        if not data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL:
+            base = _field(data, start, _BASE_OFFSET)
+            next_offset = base + _field(data, start, _LAST_OFFSET_DELTA) + 1
+            yield range(max(base, start_offset), min(next_offset, end_offset))
 
 
 def _frames(data: bytes) -> Iterator[tuple[int, int]]:

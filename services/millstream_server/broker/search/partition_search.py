@@ -5,11 +5,13 @@ import os
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.search.scanning.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.spans import FileRange, Span
+from millstream_server.storage.model.errors import StorageError
 
 # Unless the newest hits come first, a search scans its whole range anyway. Larger spans then mean
 # less work for the broker's event loop.
@@ -17,7 +19,7 @@ _FULL_SCAN_FACTOR = 4
 
 
 class PartitionSearch:
-    """Searches the partitions that this broker leads."""
+    """Searches the committed records of the partitions that this broker leads."""
 
     def __init__(self, replicas: Replicas, workers: Workers) -> None:
         self._replicas = replicas
@@ -38,8 +40,9 @@ class PartitionSearch:
                     replica.log.start_offset,
                     replica.log.size_bytes,
                 )
-                found.end_offset = self._reader.end_offset(replica)
-                self._reader.latest_offset(replica)
+                found.end_offset = self._reader.end_offset(replica, READ_COMMITTED)
+                latest_offset = self._reader.latest_offset(replica, READ_UNCOMMITTED)
+                found.has_open_transaction = found.end_offset < latest_offset
                 if (newest_ms := replica.log.newest_ms()) is not None:
                     found.newest_ms = newest_ms
             except ServiceError as error:
@@ -52,7 +55,8 @@ class PartitionSearch:
         """Scan a span, or divide it if it is too large. Raises ServiceError."""
         replica = self._replicas.find(request.topic_id, request.partition)
         end = request.end_offset
-        if end > self._reader.end_offset(replica) and end > self._reader.latest_offset(replica):
+        is_readable = end <= self._reader.end_offset(replica, READ_COMMITTED)
+        if not is_readable and end > self._reader.latest_offset(replica, READ_COMMITTED):
             raise ServiceError(Reason.LOG_TRUNCATED, f"the log no longer reaches offset {end}")
         deleted = range(request.start_offset, min(end, replica.log.start_offset))
         if deleted:  # A local caller retries with the same request, so it must not change.
@@ -85,6 +89,16 @@ class PartitionSearch:
             size_bytes=found.size_bytes,
             log_append_time=replica.settings.original_log_append_time,
         )
+        try:
+            aborted = self._reader.aborted(replica, request.start_offset, request.end_offset)
+        except StorageError as error:
+            raise replica.read_error(error) from None
+        for one in aborted:
+            task.aborted.add(
+                producer_id=one.producer_id,
+                first_offset=one.first_offset,
+                marker_offset=one.marker_offset,
+            )
         result = await self._workers.run(task)
         if result.HasField("response"):
             self._context.counters.searched_bytes += result.response.searched_bytes

@@ -251,11 +251,23 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
-            hints=[one.text for one in self._hints],
+            hints=[*(one.text for one in self._hints), *_transaction_hints(position.ranges)],
             negated_hints=[one.text for one in self._hints if one.is_negated],
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
+
+
+def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
+    """Return a hint if open transactions hide records. That is not a failure, because a partition
+    with transactional producers has an open transaction most of the time."""
+    hidden = [one for one in ranges if one.has_open_transaction]
+    if not hidden:
+        return []
+    where = f"{hidden[0].topic}:{hidden[0].number}"
+    if len(hidden) > 1:
+        where = f"{len(hidden)} partitions, such as {where},"
+    return [f"The newest lines of {where} are hidden until an open transaction commits or aborts."]
 
 
 def _failure_of(

@@ -1,4 +1,4 @@
-"""Fetch: waits until there are records or the request expires, then returns committed records.
+"""Fetch: waits until there are records or the request expires, then returns the records.
 
 There are no fetch sessions. Session id 0 in the response makes clients list all their partitions in
 every request (KIP-227).
@@ -12,6 +12,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation, kafka_isolation
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.alarm import Alarm
@@ -70,6 +71,7 @@ class _Fetch(Struct, eq=False):
     _exchange: Exchange
     _response: fetch.FetchResponse
     _wanted: dict[Replica, Wanted] = field(default_factory=dict)
+    _isolation: Isolation = READ_COMMITTED
     # When the request expires; None unless it is waiting.
     _deadline_s: float | None = None
 
@@ -102,6 +104,7 @@ class _Fetch(Struct, eq=False):
         """Add a requested partition. Return False if its result must be sent without waiting."""
         offset, has_rack = asked.fetch_offset, bool(self._request.rack_id)
         try:
+            self._isolation = kafka_isolation(self._request.isolation_level)
             replica = self._leaders.find(
                 topic_id, asked.partition, asked.current_leader_epoch, or_follower=has_rack
             )
@@ -133,10 +136,10 @@ class _Fetch(Struct, eq=False):
     def _has_enough(self) -> bool:
         missing = self._request.min_bytes
         for replica, one in self._wanted.items():
-            if one.offset < self._reader.end_offset(replica):
+            if one.offset < self._reader.end_offset(replica, self._isolation):
                 if missing <= 1:
                     return True
-                missing -= max(1, self._reader.readable_bytes(replica, one.offset))
+                missing -= max(1, self._reader.readable_bytes(replica, self._isolation, one.offset))
                 if missing <= 0:
                     break
         return missing <= 0
@@ -176,7 +179,7 @@ class _Fetch(Struct, eq=False):
             self._context.check_session()
         except ServiceError as error:  # A new leader may have records that this broker lacks.
             for replica, one in tuple(self._wanted.items()):
-                if one.offset >= self._reader.end_offset(replica):
+                if one.offset >= self._reader.end_offset(replica, self._isolation):
                     self._fail(replica, error)
         self._exchange.go_on_soon(self._read)
 
@@ -198,7 +201,8 @@ class _Fetch(Struct, eq=False):
                     self._fail(replica, error)
         most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
         most = min(most, self._exchange.call.caller.account.response_bytes_max)
-        reading = Reading(self._reader, self._wanted.values(), min(self._request.max_bytes, most))
+        most = min(most, self._request.max_bytes)
+        reading = Reading(self._reader, self._isolation, self._wanted.values(), most)
         if reading.at_once():
             self._respond(reading)
         else:
@@ -217,8 +221,7 @@ class _Fetch(Struct, eq=False):
 
     def _set_offsets(self, replica: Replica, result: fetch.PartitionData) -> None:
         result.high_watermark = replica.state.high_watermark
-        # By default, librdkafka reads only up to the last stable offset.
-        result.last_stable_offset = self._reader.end_offset(replica)
+        result.last_stable_offset = replica.last_stable_offset
         result.log_start_offset = replica.log.start_offset
 
     def _fail(self, replica: Replica, error: ServiceError) -> None:

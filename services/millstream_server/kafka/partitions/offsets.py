@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_server.broker.replicas.isolation import Isolation, kafka_isolation
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import list_offsets
@@ -34,11 +35,14 @@ class OffsetLookups:
             for topic in request.topics
             for asked in topic.partitions
         ]
-        ends = self._ends(named)
+        level = request.isolation_level
+        ends = self._ends(named, level)
         await self._wait_for(named)
         topics = []
         for topic in request.topics:
-            found = [await self._offset(topic.name, one, ends, call) for one in topic.partitions]
+            found = [
+                await self._offset(topic.name, one, level, ends, call) for one in topic.partitions
+            ]
             topics.append(list_offsets.ListOffsetsTopicResponse(topic.name, found))
         self._context.counters.durations["list_offsets"].observe(
             self._context.loop_time() - began_s
@@ -65,14 +69,14 @@ class OffsetLookups:
             ]
         )
 
-    def _ends(self, partitions: list[tuple[str, int, int]]) -> dict[Replica, int]:
+    def _ends(self, partitions: list[tuple[str, int, int]], level: int) -> dict[Replica, int]:
         """Return the end offsets of the partitions that this broker leads when the request arrives.
         A consumer that starts at the end must not miss records appended while its request waits."""
         ends = {}
         for name, number, _ in partitions:
             with suppress(ServiceError):
                 replica = self._leaders.find(self._leaders.topic_id(name), number)
-                ends[replica] = self._reader.end_offset(replica)
+                ends[replica] = self._reader.end_offset(replica, kafka_isolation(level))
         return ends
 
     async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
@@ -88,16 +92,20 @@ class OffsetLookups:
         self,
         topic: str,
         asked: list_offsets.ListOffsetsPartition,
+        level: int,
         ends: dict[Replica, int],
         call: Call,
     ) -> list_offsets.ListOffsetsPartitionResponse:
         await asyncio.sleep(0)  # A request may list thousands of partitions.
         result = list_offsets.ListOffsetsPartitionResponse(asked.partition_index)
         try:
+            isolation = kafka_isolation(level)
             replica = self._leaders.find(
                 self._leaders.topic_id(topic), asked.partition_index, asked.current_leader_epoch
             )
-            result.offset, result.timestamp = await self._look_up(replica, asked.timestamp, ends)
+            result.offset, result.timestamp = await self._look_up(
+                replica, isolation, asked.timestamp, ends
+            )
         except ServiceError as error:
             self._context.counters.errors["list_offsets", error.reason] += 1
             result.error_code = partition_code(error)
@@ -110,14 +118,15 @@ class OffsetLookups:
         return result
 
     async def _look_up(
-        self, replica: Replica, time: int, ends: dict[Replica, int]
+        self, replica: Replica, isolation: Isolation, time: int, ends: dict[Replica, int]
     ) -> tuple[int, int]:
         """Return the offset and the timestamp, or -1 for either. Raises ServiceError."""
         if time in (_EARLIEST, _EARLIEST_LOCAL):
             return replica.log.start_offset, -1
         if time == _LATEST:
-            return self._reader.latest_offset_on_arrival(replica, ends.get(replica, 0)), -1
-        latest_offset = self._reader.latest_offset(replica)
+            on_arrival = ends.get(replica, 0)
+            return self._reader.latest_offset_on_arrival(replica, isolation, on_arrival), -1
+        latest_offset = self._reader.latest_offset(replica, isolation)
         if time == _NEWEST_TIME:
             found = await self._reader.find_max_timestamp(replica, latest_offset)
         elif time >= 0:

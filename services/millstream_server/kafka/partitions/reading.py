@@ -7,6 +7,7 @@ from functools import partial
 from msgspec import Struct
 
 from millstream_protocol.errors import ServiceError
+from millstream_server.broker.replicas.isolation import Isolation
 from millstream_server.broker.replicas.reader import KafkaBatches, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.protocol.messages import fetch
@@ -29,26 +30,31 @@ class Wanted(Struct):
 class Reading:
     """Reads the partitions in the order of the request."""
 
-    def __init__(self, reader: Reader, wanted: Iterable[Wanted], bytes_max: int) -> None:
+    def __init__(
+        self, reader: Reader, isolation: Isolation, wanted: Iterable[Wanted], bytes_max: int
+    ) -> None:
         self._reader = reader
-        self._left = deque([one for one in wanted if one.offset < reader.end_offset(one.replica)])
+        self._isolation = isolation
+        self._left = deque(
+            [one for one in wanted if one.offset < reader.end_offset(one.replica, isolation)]
+        )
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
         self.failed: list[tuple[Wanted, ServiceError]] = []
 
     def at_once(self) -> bool:
         """Read partitions on the event loop until one needs a thread. Return True if none did."""
-        reader = self._reader
+        reader, isolation, read = self._reader, self._isolation, self._reader.read_kafka_quickly
         while self._left and self._bytes < self._bytes_max:
             one = self._left[0]
             replica, offset, allowed = one.replica, one.offset, _AT_ONCE_BYTES - self._bytes
-            if reader.readable_bytes(replica, offset) > allowed:
+            if reader.readable_bytes(replica, isolation, offset) > allowed:
                 return False
             size = max(1, min(one.bytes_max, self._bytes_max - self._bytes, allowed))
             may_convert = self._bytes < _CONVERTED_AT_ONCE_BYTES
             try:
                 batches = reader.read_now(
-                    replica, offset, reader.read_kafka_quickly, replica, offset, size, may_convert
+                    replica, offset, read, replica, isolation, offset, size, may_convert
                 )
             except ServiceError as error:
                 self.failed.append((one, error))
@@ -65,7 +71,7 @@ class Reading:
         while self._left and self._bytes < self._bytes_max:
             one = self._left.popleft()
             size = max(1, min(one.bytes_max, self._bytes_max - self._bytes))
-            job = partial(reader.read_kafka, one.replica, one.offset, size)
+            job = partial(reader.read_kafka, one.replica, self._isolation, one.offset, size)
             try:
                 self._add(one, await reader.read_on_pool(one.replica, one.offset, job, _size_of))
             except ServiceError as error:
@@ -74,10 +80,15 @@ class Reading:
     def _add(self, one: Wanted, batches: KafkaBatches) -> None:
         """Add batches to the response if they fit. The first batches of a response may exceed its
         limit, so that a client can read every batch (KIP-74)."""
-        pieces, next_offset = batches
+        pieces, next_offset, aborted = batches
         size = sum(map(len, pieces))
         if not self._bytes or self._bytes + size <= self._bytes_max:
             one.result.records = pieces
+            if aborted:
+                one.result.aborted_transactions = [
+                    fetch.AbortedTransaction(each.producer_id, each.first_offset)
+                    for each in aborted
+                ]
             one.replica.counters.bytes_out += size
             one.replica.counters.records_out += next_offset - one.offset
         self._bytes += size

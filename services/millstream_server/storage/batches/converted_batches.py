@@ -1,25 +1,32 @@
 """Converts stored batches between the columnar format and Kafka's format.
 
 The result covers the same offsets, and consists of several batches if one cannot hold them. It has
-no producer id. The caller must have verified the checksums. The functions raise the errors of
+a producer id only if it belongs to a transaction, because clients need the id only to drop aborted
+records. The caller must have verified the checksums. The functions raise the errors of
 ``millstream.record``.
 """
 
+import struct
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import pairwise, repeat
 from typing import NamedTuple
 
 from millstream.record import BatchHeader, Columns, build_batch, encode_records
-from millstream.record.batch import frame
+from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS, frame
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
 from millstream_server.storage.batches import kafka_batches, kafka_records
 from millstream_server.storage.batches.compacted_batches import column_bytes, placed_like
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from millstream_server.storage.model.markers import MARKER_ATTRIBUTES, is_marker, read_marker
 
 # Well below both the batch size limit of consumers and gRPC's message size limit.
 _PART_BYTES = 2 * 1024 * 1024
 _KAFKA_OFFSETS_MAX = (1 << 31) - 1
+# The record of a Kafka marker. Its key is a version and the outcome, and its value is a version and
+# the coordinator epoch, which Millstream does not have.
+_MARKER_KEY = struct.Struct(">hh")
+_MARKER_VALUE = struct.pack(">hi", 0, 0)
 
 
 class Part(NamedTuple):
@@ -73,11 +80,16 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Pa
         name_errors="replace",  # Each byte that is not valid UTF-8 becomes a question mark.
     )
     base_ms = header.base_timestamp_ms + first_ms
+    attributes, producer_id, epoch, sequence = _transaction(header, start) or (0, 0, 0, 0)
     data = build_batch(
         payload,
         record_count=end - start,
         base_timestamp_ms=base_ms,
         max_timestamp_ms=base_ms + max(deltas or (0,)),
+        attributes=attributes,
+        producer_id=producer_id,
+        producer_epoch=epoch,
+        base_sequence=sequence,
     )
     like = header._replace(base_offset=header.base_offset + start) if start else header
     return Part(like.base_offset, header.base_offset + end, frame(placed_like(data, like)))
@@ -85,7 +97,10 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Pa
 
 def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> list[Part]:
     """Convert a columnar batch to Kafka batches. They keep its codec, so their size stays close to
-    what the client requested. A control batch becomes a batch without records."""
+    what the client requested. A marker becomes a Kafka control batch, and any other control batch
+    becomes a batch without records."""
+    if is_marker(header):
+        return [_kafka_marker(header)]
     records = []
     if header.record_count and not header.is_control:
         records = list(_records(header, columns_of(uncompressed(batch, header), header)))
@@ -97,14 +112,15 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
         if span > _KAFKA_OFFSETS_MAX:
             taken = [(one[0], one[1] - start, *one[2:]) for one in records if start <= one[1] < end]
         codec = header.codec if taken else 0
+        attributes, producer_id, epoch, sequence = _transaction(header, start) or (0, -1, -1, -1)
         fields = kafka_batches.KafkaHeader(
-            codec | (kafka_batches.LOG_APPEND_TIME if log_append_time else 0),
+            attributes | codec | (kafka_batches.LOG_APPEND_TIME if log_append_time else 0),
             end - start - 1,
             header.base_timestamp_ms,
             header.append_timestamp_ms if log_append_time else header.max_timestamp_ms,
-            producer_id=-1,
-            producer_epoch=-1,
-            base_sequence=-1,
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            base_sequence=sequence,
             record_count=len(taken),
         )
         plain = kafka_records.encode(taken)
@@ -112,6 +128,32 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
         data = kafka_batches.build(fields, body, header.base_offset + start, header.leader_epoch)
         parts.append(Part(header.base_offset + start, header.base_offset + end, data, len(plain)))
     return parts
+
+
+def _kafka_marker(header: BatchHeader) -> Part:
+    marker, time_ms = read_marker(header), header.append_timestamp_ms
+    fields = kafka_batches.KafkaHeader(
+        MARKER_ATTRIBUTES,
+        0,
+        time_ms,
+        time_ms,
+        marker.producer_id,
+        marker.producer_epoch,
+        base_sequence=-1,
+        record_count=1,
+    )
+    body = kafka_records.encode([(0, 0, _MARKER_KEY.pack(0, marker.committed), _MARKER_VALUE, ())])
+    data = kafka_batches.build(fields, body, header.base_offset, header.leader_epoch)
+    return Part(header.base_offset, header.next_offset, data, len(body))
+
+
+def _transaction(header: BatchHeader, start: int) -> tuple[int, int, int, int] | None:
+    """Return the attribute, producer id, epoch and sequence for the part of a transactional batch
+    that begins at the offset delta ``start``. Return None for any other batch."""
+    if not header.attributes & ATTRIBUTE_TRANSACTIONAL:
+        return None
+    sequence = (header.base_sequence + start) % SEQUENCE_MODULUS
+    return ATTRIBUTE_TRANSACTIONAL, header.producer_id, header.producer_epoch, sequence
 
 
 def _records(header: BatchHeader, columns: Columns) -> Iterator[kafka_records.Fields]:

@@ -15,7 +15,7 @@ class Run(Struct, frozen=True, gc=False):
     has_kafka: bool = False
     # The requested offset. It is correct even if the data is corrupt.
     read_offset: int = 0
-    # For converted batches, the approximate size of the stored batches that they came from.
+    # If batches were converted or hidden, the approximate size of the stored batches.
     stored_bytes: int = 0
     # True if its batches do not have the topic's original timestamp type.
     is_retyped: bool = False

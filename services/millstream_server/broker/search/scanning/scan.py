@@ -5,7 +5,7 @@ its time, and then returns the rest of the span.
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from itertools import pairwise, repeat
 
@@ -19,6 +19,7 @@ from millstream_server.broker.search.scanning.candidates import candidates
 from millstream_server.broker.search.scanning.frames import Frames
 from millstream_server.broker.search.scanning.needles import Prefilter
 from millstream_server.broker.search.scanning.results import Counts, Hits
+from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
@@ -36,9 +37,11 @@ def scan(
     *,
     log_append_time: bool,
     is_late: Callable[[], bool],
+    aborted: Iterable[Aborted] = (),
 ) -> pb.SearchSpanResponse:
-    """Scan framed batches. ``log_append_time`` is the topic's original timestamp type. Raises
-    CorruptBatchError if the data is corrupt or does not cover the span."""
+    """Scan framed batches, except those of the ``aborted`` transactions. ``log_append_time`` is the
+    topic's original timestamp type. Raises CorruptBatchError if the data is corrupt or does not
+    cover the span."""
     frames = Frames(data)
     if not frames.ends or not (
         frames.header(0).base_offset <= request.start_offset < frames.header(0).next_offset
@@ -46,7 +49,7 @@ def scan(
     ):
         raise CorruptBatchError("the batches do not have the expected offsets")
     try:
-        return _Scan(frames, request, log_append_time, is_late).run()
+        return _Scan(frames, request, log_append_time, is_late, aborted).run()
     except QueryError as error:  # The broker that accepted the query may have another version.
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
@@ -67,7 +70,9 @@ class _Scan:
         request: pb.SearchSpanRequest,
         log_append_time: bool,
         is_late: Callable[[], bool],
+        aborted: Iterable[Aborted],
     ) -> None:
+        self._aborted = AbortedBatches(aborted)
         self._frames = frames
         self._request = request
         self._log_append_time = log_append_time
@@ -127,7 +132,7 @@ class _Scan:
     ) -> int | None:
         """Scan a batch. If the scan must stop within it, return the offset at which the scanned
         part borders on the rest."""
-        if header.is_control or not header.record_count or self._newest_ms(header) < self._since_ms:
+        if not self._has_lines(header) or self._newest_ms(header) < self._since_ms:
             return None
         frames = self._frames
         try:
@@ -176,6 +181,11 @@ class _Scan:
                 return offset if backwards else offset + 1
         return None
 
+    def _has_lines(self, header: BatchHeader) -> bool:
+        if header.is_control or not header.record_count:
+            return False
+        return self._aborted.transaction_of(header) is None
+
     def _newest_ms(self, header: BatchHeader) -> int:
         by_append = has_append_time(header, self._log_append_time)
         return header.append_timestamp_ms if by_append else header.max_timestamp_ms
@@ -211,7 +221,7 @@ class _Scan:
             header = self._frames.header(index)
             if self._is_late():
                 return None
-            if header.is_control or not header.record_count:
+            if not self._has_lines(header):
                 continue
             times_ms.append(self._newest_ms(header))
             if not self._backwards and not has_append_time(header, self._log_append_time):

@@ -33,6 +33,7 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
             data,
             task.request,
             log_append_time=task.log_append_time,
+            aborted=task.aborted,
             # The wall clock is cheaper to read, and passes the limit first.
             is_late=lambda: time.monotonic() > wall_s and time.process_time() > cpu_s,
         )

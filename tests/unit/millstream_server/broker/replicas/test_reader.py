@@ -24,7 +24,13 @@ NOT_FOR_CLIENTS = (
 ALLOWED_FUNCTIONS = {
     "broker/replicas/reader.py": {"end_offset"},
     # The replica notifies listeners, and a follower checks whether it has caught up.
-    "broker/replicas/replica.py": {"deliver", "truncated_offset"},
+    # It also computes the last stable offset, and acknowledges a duplicate marker.
+    "broker/replicas/replica.py": {
+        "deliver",
+        "truncated_offset",
+        "last_stable_offset",
+        "append_marker",
+    },
     # These functions fill in the response field that reports the high watermark.
     "broker/replicas/push_queue.py": {"progress_unknown", "tell_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
