@@ -14,19 +14,13 @@ from structlog.testing import capture_logs
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
-from millstream.v1 import security_service_pb2 as security
 from millstream.v1.group_coordinator_service_pb2 import ResetOffsetsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.services import PUBLIC_SERVICES, with_handlers
 from tests.fakes.waiting import until
 
-SERVICES = [
-    service
-    for module in (broker, group, metadata, security)
-    for service in module.DESCRIPTOR.services_by_name.values()
-]
-METHODS = {method.name: method for service in SERVICES for method in service.methods}
+METHODS = {method.name: method for one in PUBLIC_SERVICES for method in one.descriptor.methods}
 CHANGING = {
     name
     for name, method in METHODS.items()
