@@ -158,6 +158,8 @@ def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = 
         if header.producer_epoch == state.epoch and not header.attributes & ATTRIBUTE_TRANSACTIONAL:
             return _TRANSACTION_OPEN
     if not header.attributes & ATTRIBUTE_KAFKA:
+        # A retry must not count as new, because it would open a transaction without a join.
+        expired = expired and not header.attributes & ATTRIBUTE_TRANSACTIONAL
         return _by_sequence(state, header, expired)
     verdict = _by_sequence(state, header, False)
     if verdict is not APPEND and verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):

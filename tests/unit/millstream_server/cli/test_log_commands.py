@@ -10,6 +10,8 @@ from millstream.record.batch import broker_head, frame, parse_header
 from millstream_server.cli.main import main
 from millstream_server.cli.segments.inspection import inspect_segment
 from millstream_server.cli.segments.records import batch_records
+from millstream_server.storage.batches.settled_batches import emptied
+from tests.fakes.transactional_logs import marker, transactional
 
 T0 = 1_700_000_000_000
 
@@ -25,6 +27,11 @@ def stored(base_offset: int, values: list[bytes | None]) -> bytes:
         base_timestamp_ms=T0,
         max_timestamp_ms=T0 + len(values) - 1,
     )
+    return placed(base_offset, batch)
+
+
+def placed(base_offset: int, batch: bytes) -> bytes:
+    """Fill in the broker's fields of a batch, and frame it."""
     head = broker_head(
         parse_header(batch).crc,
         base_offset=base_offset,
@@ -173,3 +180,24 @@ def test_the_name_of_a_compacted_segment_is_checked(
     (tmp_path / f"{2:020d}-{5:020d}-1.log").write_bytes(segment())
     assert main(["log", "verify", str(tmp_path)]) == 1
     assert "offset 0 comes after offset 1" in capsys.readouterr().err
+
+
+def test_dump_and_verify_understand_transactions(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+):
+    record = [(b"key", b"value")]
+    batches = [
+        emptied(transactional(record, 7).header),
+        marker(7, 1, committed=False).data,
+        transactional(record, 7, 1, kafka=True).data,
+        marker(7, 2, committed=True).data,
+    ]
+    path = tmp_path / "00000000000000000000.log"
+    path.write_bytes(b"".join(placed(offset, one) for offset, one in enumerate(batches)))
+    assert main(["log", "dump", str(path), "--format", "jsonl"]) == 0
+    lines = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    found = [(line["transaction"], line["transactionNumber"]) for line in lines]
+    assert found == [("", None), ("abort", 1), ("records", None), ("commit", 2)]
+    assert main(["log", "dump", str(path), "--records", "-f", "%o %v"]) == 0
+    assert capsys.readouterr() == ("2 value", "")
+    assert main(["log", "verify", str(path)]) == 0

@@ -8,6 +8,7 @@ import pytest
 
 from millstream_server.runtime.system.checkpoint import read_checkpoint, write_checkpoint
 from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.storage.checkpoints.folder_checkpoints import FORMAT_VERSION
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig, LogConfig
 from millstream_server.storage.model.errors import (
@@ -57,7 +58,7 @@ def test_a_directory_of_another_node_cluster_or_newer_format_is_refused_unchange
     with pytest.raises(ForeignClusterError, match="belongs to cluster cluster, not to other"):
         open_directory(files, cluster_id="other")
     identity = json.loads(read_checkpoint(files, f"{PATH}/identity") or b"")
-    newer = json.dumps({**identity, "format_version": 4, "something": "new"})
+    newer = json.dumps({**identity, "format_version": FORMAT_VERSION + 1, "something": "new"})
     write_checkpoint(files, f"{PATH}/identity", newer.encode())
     files.operations.clear()
     with pytest.raises(NewerFormatError, match="start the newer version"):

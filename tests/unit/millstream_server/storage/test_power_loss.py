@@ -7,6 +7,7 @@ import pytest
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.storage import Appender, make_batch
+from tests.fakes.transactional_logs import committed_rows, marker, transactional
 
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=6000, index_interval_bytes=600)
 
@@ -87,6 +88,27 @@ def test_page_cache_mode_keeps_a_prefix() -> None:
         found = [data for _, data in again.read_all()]
         assert len(found) >= 11, seed
         assert found == written[: len(found)], seed
+
+
+def test_page_cache_mode_keeps_every_acknowledged_marker_and_its_records() -> None:
+    config = LogConfig(preallocate_bytes=0, segment_bytes=3000, flush_mode=FlushMode.PAGE_CACHE)
+    for seed in range(40):
+        random = Random(seed)
+        appender = Appender(config=config, recovery_point_bytes=random.choice((500, 10**9)))
+        committed = []
+        for number in range(1, random.randint(3, 12)):
+            ended_at, record = appender.log.end_offset, (b"key", random.randbytes(400))
+            commits = random.random() < 0.5
+            appender.append(transactional([record], 7, epoch=number))
+            appender.append(marker(7, number, committed=commits, epoch=number))
+            committed += [(ended_at, *record)] * commits
+        ended_at = appender.log.end_offset
+        appender.append(transactional([(b"key", b"open")], 7, epoch=99))
+        assert appender.log.synced_end_offset == ended_at
+        appender.files.power_loss(random, keep=0.5)
+        log = Appender(appender.files, config=config).log
+        assert log.stable_offset(log.end_offset) == ended_at, seed
+        assert committed_rows(log) == committed, seed
 
 
 def test_a_clean_stop_survives_power_loss_and_needs_no_scan() -> None:
