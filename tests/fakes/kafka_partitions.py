@@ -27,12 +27,14 @@ class Requests:
         topic_id = uuid.UUID(bytes=self.topic_id)
         return (make(title, name=self.name, topic=self.name, topic_id=topic_id, **fields),)
 
-    def produce(self, *batches, version=13, acks=-1):
+    def produce(self, *batches, version=13, acks=-1, **fields):
         """Build a request with one batch per partition, starting at partition 0."""
         make = _maker("produce", version)
         data = [make("PartitionProduceData", index=n, records=one) for n, one in enumerate(batches)]
         topics = self._topic(make, "TopicProduceData", partition_data=tuple(data))
-        return make("ProduceRequest", acks=acks, timeout=timedelta(seconds=30), topic_data=topics)
+        return make(
+            "ProduceRequest", acks=acks, timeout=timedelta(seconds=30), topic_data=topics, **fields
+        )
 
     def fetch(self, *offsets, version=17, wait_s=0, epoch=-1, each_max=1 << 20, **fields):
         """Build a request with one offset per partition, starting at partition 0."""

@@ -241,6 +241,8 @@ class Invariants:
             # A restarted log restarts again if the leader's log starts within a batch.
             empty = log.start_offset == log.end_offset == mark[1]
             back = before[0] == mark[0] and mark[1] < before[1] and not empty
+            # A follower behind the leader's compaction replicates its open transactions again.
+            back = back and not (state.role is Role.FOLLOWING and log.config.compacted)
             if back and same and key not in self.excused:
                 raise Violation("hw-back", f"{name}: {before} then {state}")
         if state.role is Role.LEADING:

@@ -31,6 +31,7 @@ from millstream_server.broker.replication.follower_rules import (
     end_epoch,
     truncation_target,
 )
+from millstream_server.storage.batches.compacted_batches import is_joined
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.errors import (
     LogDamagedError,
@@ -120,6 +121,10 @@ class FollowedPartition:
         self._start_moving = False
         # The offset at which this log, while empty, last loaded the leader's producer snapshot.
         self._producers_at = -1
+        # The records below this offset may have come from another leader.
+        self._inherited_end = replica.log.end_offset
+        # True once the log was truncated because this leader may have removed a marker.
+        self._has_dropped_open = False
         # True until a client reads from this replica.
         self._unread = True
         replica.on_follower_read = self._client_reads
@@ -229,6 +234,7 @@ class FollowedPartition:
         self._begun_at = self.replica.state.in_sync.partition_epoch
         self._begin_due = True
         self._end = log.end_offset
+        self._inherited_end = min(self._inherited_end, self._end)
         self._end_epoch = end_epoch(log.epochs, log.start_offset, self._end)
         self._newest_epoch = log.epochs.latest
         self._update_replica()
@@ -323,6 +329,9 @@ class FollowedPartition:
         log, writer, bulk = self._log, self._context.writer, self._bulk_writes
         while self._runs and not log.epoch_pending:
             run, lane, size = self._runs[0]
+            if log.unstable.starts and (start := self._undecidable_start(run)) is not None:
+                self._drop_open_transactions(start)
+                return
             if run.epoch != log.epochs.latest:
                 writer.begin_epoch(
                     log,
@@ -449,6 +458,32 @@ class FollowedPartition:
         ends = log.start_offset, log.end_offset
         target = truncation_target(to.epoch, to.end_offset, log.epochs, *ends)
         self._run_truncation(partial(log.truncate_to, target), target)
+
+    def _undecidable_start(self, run: EpochRun) -> int | None:
+        """Return the start of the oldest open transaction whose marker the leader may have removed.
+
+        A leader keeps its markers while a replica is outside the ISR. It may have removed them
+        before this replica was assigned, however, and the transaction's records may have come from
+        a leader that had not compacted them. A removed marker is always part of a merged batch.
+        """
+        log = self._log
+        if not any(is_joined(batch.header) for batch in run.batches):
+            return None
+        starts = [one.open.start_offset for one in log.producers.transactional() if one.open]
+        start = max(min(starts, default=self._inherited_end), log.start_offset)
+        return start if start < self._inherited_end else None
+
+    def _drop_open_transactions(self, start: int) -> None:
+        """Truncate the log, in order to replicate the leader's compacted records instead. This
+        replica is not in the ISR, because the leader has compacted records that it lacks."""
+        log = self._log
+        if log.in_flight:
+            self._begin_now()  # The next round begins when the log can be truncated.
+            return
+        # A truncation may reopen a transaction that overlaps. Do not step back one at a time.
+        target = log.start_offset if self._has_dropped_open else start
+        self._has_dropped_open = True
+        self._run_truncation(partial(log.truncate_to, target))
 
     def _run_truncation(self, job: Any, target: int | None = None) -> None:
         state = self.replica.state

@@ -1,0 +1,86 @@
+"""A follower that missed records has the leader's transactions once it has caught up."""
+
+import pytest
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_server.storage.model.markers import is_marker
+from tests.fakes.broker_node import produce_request, with_config
+from tests.fakes.compacting import keyed_batch
+from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
+from tests.fakes.transactional_logs import batches_of, committed_rows, transactional
+from tests.fakes.waiting import until
+
+COMPACTED = {"cleanup.policy": "compact", "segment.bytes": "65536", "delete.retention.ms": "0"}
+
+
+async def caught_up(start_broker, metadata, leader):
+    """Start broker 2 as a replica outside the ISR, and return it once it has all records."""
+    metadata.change_partition("logs", 0, replicas=(1, 2))
+    follower = await start_broker(2)
+    key, end = (metadata.image.topic_ids["logs"], 0), leader.replica("logs").log.end_offset
+    await until(lambda: key in follower.app.replicas.by_key)
+    await until(lambda: follower.replica("logs").state.high_watermark == end)
+    return follower
+
+
+@pytest.mark.parametrize("start_offset", [1, 2], ids=["partly deleted", "wholly deleted"])
+async def test_a_new_follower_learns_of_an_open_transaction_whose_start_was_deleted(
+    start_broker, metadata, joins, start_offset
+):
+    leader = await start_broker(1)
+    topic_id = await leader.lead("logs")
+    await produce(leader, in_transaction(topic_id), in_transaction(topic_id, 1))
+    deletion = pb.RecordDeletion(topic="logs", before_offset=start_offset)
+    await leader.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
+    await produce(leader, produce_request(topic_id, keyed_batch([(b"key", b"plain")]).data))
+    follower = await caught_up(start_broker, metadata, leader)
+    replica = follower.replica("logs")
+    assert replica.last_stable_offset == start_offset
+    metadata.change_partition("logs", 0, leader_id=2, leader_epoch=9, isr=(1, 2))
+    await follower.until_leading("logs")
+    assert await write_marker(follower, topic_id, 1) is None
+    assert replica.log.aborted_between(start_offset, 4) == [(PRODUCER_ID, 0, 3)]
+    assert committed_rows(replica.log) == [(2, b"key", b"plain")]
+
+
+@pytest.mark.parametrize("overlaps", [False, True], ids=["alone", "overlapping"])
+@pytest.mark.parametrize("committed", [True, False], ids=["committed", "aborted"])
+async def test_a_follower_needs_no_marker_that_the_leader_has_removed(
+    start_broker, metadata, committed, overlaps
+):
+    leader = await start_broker(1, config=with_config(compaction_interval_ms=20))
+    follower = await start_broker(2)
+    topic_id = metadata.create_topic("logs", [1], COMPACTED, replicas=[(1, 2)])
+    await leader.until_leading("logs")
+
+    async def write(producer_id):
+        batch = transactional([(b"%d" % producer_id, b"value")], producer_id)
+        request = produce_request(topic_id, batch.data)
+        request.transactional_id = "orders"
+        await produce(leader, request)
+
+    async def end(producer_id, number, *, committed):
+        assert not await write_marker(
+            leader, topic_id, number, committed=committed, producer_id=producer_id
+        )
+
+    await write(8)
+    if overlaps:
+        await write(7)
+    await end(8, 1, committed=committed)
+    if not overlaps:
+        await write(7)
+    await follower.stop()
+    metadata.change_partition("logs", 0, replicas=(1,), isr=(1,))
+    await end(7, 1, committed=committed)
+    for producer_id in (7, 8):  # A follower must not apply these to the first transactions.
+        await end(producer_id, 2, committed=not committed)
+    for _ in range(2):
+        await produce(leader, produce_request(topic_id, keyed_batch([(None, bytes(65536))]).data))
+    log = leader.replica("logs").log
+    await until(lambda: sum(is_marker(header) for header, _ in batches_of(log)) == 2)
+
+    follower = await caught_up(start_broker, metadata, leader)
+    rows = committed_rows(follower.replica("logs").log)
+    assert [key for _, key, _ in rows] == [b"8", b"7"] * committed + [None] * 2
+    assert rows == committed_rows(log)
