@@ -1,10 +1,13 @@
-"""A follower that missed records has the leader's transactions once it has caught up."""
+"""A replica that catches up, is repaired or is restored has the same transactions as before."""
+
+import shutil
 
 import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_server.storage.model.errors import LogDamagedError
 from millstream_server.storage.model.markers import is_marker
-from tests.fakes.broker_node import produce_request, with_config
+from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.compacting import keyed_batch
 from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
 from tests.fakes.transactional_logs import batches_of, committed_rows, transactional
@@ -84,3 +87,55 @@ async def test_a_follower_needs_no_marker_that_the_leader_has_removed(
     rows = committed_rows(follower.replica("logs").log)
     assert [key for _, key, _ in rows] == [b"8", b"7"] * committed + [None] * 2
     assert rows == committed_rows(log)
+
+
+async def abort_one_and_open_another(leader, topic_id, joins):
+    await produce(leader, in_transaction(topic_id))
+    await write_marker(leader, topic_id, 1)
+    joins.result = 2
+    assert await produce(leader, in_transaction(topic_id, 1)) == [2]
+
+
+async def test_a_repaired_replica_has_the_open_and_the_aborted_transactions(
+    start_broker, metadata, joins
+):
+    leader, follower = [await start_broker(one) for one in (1, 2)]
+    topic_id = metadata.create_topic("logs", [1], replicas=[(1, 2)])
+    await leader.until_leading("logs")
+    await abort_one_and_open_another(leader, topic_id, joins)
+    corrupt = follower.replica("logs").log
+    error = LogDamagedError("bytes are missing", offset=0, path=corrupt.path)
+    corrupt.fail(error)
+    follower.replica("logs").note_failure(error)
+    await until(lambda: any(one.HasField("report_damaged_logs") for one in follower.view.executed))
+    metadata.change_partition("logs", 0, isr=(1,))
+
+    def is_repaired():
+        replica = follower.app.replicas.by_key.get((topic_id, 0))
+        return replica and replica.log is not corrupt and replica.state.high_watermark == 3
+
+    await until(is_repaired)
+    assert follower.replica("logs").last_stable_offset == 2
+    assert follower.replica("logs").log.aborted_between(0, 3) == [(PRODUCER_ID, 0, 1)]
+
+
+async def test_a_restored_backup_has_the_open_and_the_aborted_transactions(
+    start_broker, metadata, joins, tmp_path
+):
+    broker = await start_broker()
+    topic_id = await broker.lead("logs")
+    await abort_one_and_open_another(broker, topic_id, joins)
+    await broker.stop()
+    shutil.copytree(tmp_path / "node-1", tmp_path / "backup")
+    metadata.change_partition("logs", 0, leader_epoch=9)
+    restored = BrokerNode(metadata, tmp_path / "backup")
+    try:
+        await restored.start(epoch=2)
+        await restored.until_leading("logs")
+        replica = restored.replica("logs")
+        assert await write_marker(restored, topic_id, 1) is None
+        assert (replica.log.end_offset, replica.last_stable_offset) == (3, 2)
+        assert await write_marker(restored, topic_id, 2, committed=True) is None
+        assert committed_rows(replica.log) == [(2, None, b"value")]
+    finally:
+        await restored.stop()
