@@ -348,8 +348,13 @@ class EndPendingOffsetsRequest(_message.Message):
 
     GROUP_ID_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
+    IMAGE_VERSION_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id of the group."""
+    image_version: _builtins.int
+    """Version of the sender's metadata image. The receiver first waits for this version. Otherwise it could afterwards ask a former
+    owner of the transactional id, for which the transaction is still open.
+    """
     @_builtins.property
     def outcome(self) -> Global___TransactionOutcome:
         """The outcome."""
@@ -359,10 +364,11 @@ class EndPendingOffsetsRequest(_message.Message):
         *,
         group_id: _builtins.str = ...,
         outcome: Global___TransactionOutcome | None = ...,
+        image_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "outcome", b"outcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group_id", b"group_id", "image_version", b"image_version", "outcome", b"outcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

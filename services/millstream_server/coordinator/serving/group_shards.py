@@ -187,6 +187,11 @@ class GroupShards(Shards[GroupRuntime]):
                 "reach the controller to check whether it exists",
             )
 
+    async def await_image(self, version: int) -> None:
+        """Wait until this node's image has at least this version. Raises ServiceError."""
+        if self._cluster.image.version < version:
+            await self._cluster.wait_for_version(version)
+
     async def list_groups(self, states: Collection[GroupState]) -> list[GroupSummary]:
         """Return this node's groups in the given states, sorted by id. If ``states`` is empty,
         return all groups. Raises ServiceError."""

@@ -47,6 +47,8 @@ class TransactionCommits:
         """Commit or discard the pending offsets of a transaction."""
         group_id, outcome = request.group_id, request.outcome
         decided = Outcome(outcome.producer_id, outcome.number, outcome.committed)
+        # From now on, no join may go to a former owner of the transactional id.
+        await self._shards.await_image(request.image_version)
         await self._shards.of_group(group_id).call(
             lambda core, now: core.transactions.end(group_id, decided, now), essential=True
         )

@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 
 from millstream.v1 import metadata_service_pb2 as metadata_pb
 from millstream.v1 import transaction_service_pb2 as public_pb
+from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import transaction_services_pb2 as pb
@@ -144,6 +145,11 @@ class TransactionCalls:
             except ProducerIdNeededError:
                 unused_id = await self._allocate_producer_id()
                 continue
+            except ServiceError as error:
+                if error.reason.retry == RETRY_ADVICE_NEVER and not error.indeterminate:
+                    # The producer will give up, so the error must not come from outdated state.
+                    await shard.call(lambda core, _: core.prove_ownership())
+                raise
             if reply is not None:
                 return reply
             if now_s() >= end_s:

@@ -14,7 +14,8 @@ class TransactionConfig(Struct, frozen=True):
     # epoch of a producer can be fenced.
     epoch_max: int = 32_767
     # At this limit, a new transactional id replaces the id that has been idle longest, provided
-    # that it has been idle for ``timeout_ms_max`` (invariant 40, bounded resources).
+    # that it has been idle for ``timeout_ms_max`` (invariant 40, bounded resources). An id of 256
+    # bytes or more counts several times.
     ids_per_shard_max: int = 100_000
     # The largest record that the log accepts. It limits the partitions and groups of a transaction.
     record_bytes_max: int = 1024 * 1024

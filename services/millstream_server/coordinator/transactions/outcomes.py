@@ -115,9 +115,12 @@ class OutcomeSender:
         }
 
     async def _tell_group(self, outcome: pb.TransactionOutcome, group_id: str) -> None:
-        _, owner = coordinator_of(self._image(), group_id)
+        image = self._image()
+        _, owner = coordinator_of(image, group_id)
         stub = pb_grpc.PendingOffsetsServiceStub(self._channels.to(owner.node_id, owner.address))
-        request = pb.EndPendingOffsetsRequest(group_id=group_id, outcome=outcome)
+        request = pb.EndPendingOffsetsRequest(
+            group_id=group_id, outcome=outcome, image_version=image.version
+        )
         await self._call(owner, stub.EndPendingOffsets, request)
 
     async def _call(self, node: NodeState, method: Any, request: Any) -> Any:

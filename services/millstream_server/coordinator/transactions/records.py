@@ -123,13 +123,13 @@ def _encode(record: Record) -> EncodedRecord:
 
 def _decode(key: bytes | None, value: bytes | None) -> Record:
     try:
-        transactional_id = pb.TransactionKey.FromString(key or b"").transactional_id
+        subject = pb.TransactionKey.FromString(key or b"")
         transaction = None if value is None else _decode_value(value)
     except (DecodeError, ValueError) as error:
         raise UnknownRecordError(str(error)) from None
-    if not transactional_id:
+    if not subject.HasField("transactional_id"):
         raise UnknownRecordError("the key has no transactional id")
-    return Record(transactional_id, transaction)
+    return Record(subject.transactional_id, transaction)
 
 
 def _decode_value(data: bytes) -> Transaction:

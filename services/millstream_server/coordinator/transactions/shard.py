@@ -27,6 +27,11 @@ from millstream_server.coordinator.transactions.records import (
 )
 
 T = TypeVar("T")
+# A record that changes nothing, because no transactional id is empty. A former owner of the shard
+# cannot store it (invariant 28, shard ownership).
+_OWNERSHIP_PROOF = (Record("", None),)
+# Towards the shard's limit, an id counts once more for each time that it has this many bytes.
+_BYTES_PER_SLOT = 256
 
 
 class Outcome(StrEnum):
@@ -68,6 +73,7 @@ class TransactionShard:
         self.transactions: dict[str, Transaction] = {}
         #: The transactions that are open or ending.
         self.active: dict[str, Transaction] = {}
+        self._used_slots = 0
         # The timeout of an open transaction, or the expiry of an idle id.
         self._timers: Timers[str] = Timers()
 
@@ -76,10 +82,12 @@ class TransactionShard:
     def apply(self, record: Record) -> None:
         """Apply a record."""
         name, value = record.transactional_id, record.value
-        self.transactions.pop(name, None)
+        if self.transactions.pop(name, None) is not None:
+            self._used_slots -= _slots(name)
         self.active.pop(name, None)
         if value is not None:
             self.transactions[name] = value
+            self._used_slots += _slots(name)
             if value.is_active:
                 self.active[name] = value
 
@@ -116,7 +124,11 @@ class TransactionShard:
             )
         one = self.transactions.get(name)
         if one is None:
-            return self._add(name, Transaction(_first_epoch(unused_id), timeout_ms), now)
+            replaced = self._replaced_by(name, now)
+            added = Transaction(_first_epoch(unused_id), timeout_ms, previous=current)
+            self._check_size(name, added)
+            records = [*map(self._forget, replaced), self._store(name, added, now)]
+            return Result(added.producer, records)
         if current not in (None, one.producer, one.previous):
             raise _fenced(name)
         if one.is_ending:
@@ -212,7 +224,8 @@ class TransactionShard:
             raise _not_open(name)
         if one.is_committed != commit:
             raise _contradiction(name, commit)
-        return Result(one.producer, scope=name)
+        # The request could also be about a later transaction, which only a newer owner knows.
+        return Result(one.producer, _OWNERSHIP_PROOF)
 
     # Other events
 
@@ -231,6 +244,10 @@ class TransactionShard:
         if name not in self.transactions:
             raise unknown_id(name, from_producer=False)
         return Result(self.transactions[name], scope=name)
+
+    def prove_ownership(self) -> Result[None]:
+        """Reply after a write, which fails if another node has taken over the shard."""
+        return Result(None, _OWNERSHIP_PROOF)
 
     def complete(self, name: str, now: Moment) -> Result[None]:
         """Record that every partition and group of a decided transaction has its outcome."""
@@ -289,23 +306,22 @@ class TransactionShard:
 
     # Changes
 
-    def _add(self, name: str, one: Transaction, now: Moment) -> Result[Producer | None]:
-        self._check_size(name, one)
-        records = []
-        if len(self.transactions) >= self._config.ids_per_shard_max:
-            records.append(self._forget(self._longest_idle(now)))
-        return Result(one.producer, [*records, self._store(name, one, now)])
-
-    def _longest_idle(self, now: Moment) -> str:
-        name = next((name for name in self.transactions if name not in self.active), None)
-        idle_ms = 0 if name is None else now.wall_ms - self.transactions[name].updated_ms
-        if name is None or idle_ms < self._config.timeout_ms_max:
-            raise ServiceError(
-                Reason.THROTTLED,
-                f"the shard has {len(self.transactions)} transactional ids that were used "
-                "recently: reuse ids instead of creating new ones",
-            )
-        return name
+    def _replaced_by(self, name: str, now: Moment) -> list[str]:
+        """Return the idle ids that must be forgotten so that the shard has space for a new id."""
+        missing = self._used_slots + _slots(name) - self._config.ids_per_shard_max
+        idle = (pair for pair in self.transactions.items() if not pair[1].is_active)
+        replaced = []
+        while missing > 0:
+            oldest, one = next(idle, ("", None))
+            if one is None or now.wall_ms - one.updated_ms < self._config.timeout_ms_max:
+                raise ServiceError(
+                    Reason.THROTTLED,
+                    f"the shard has {len(self.transactions)} transactional ids that were used "
+                    "recently: reuse ids instead of creating new ones",
+                )
+            replaced.append(oldest)
+            missing -= _slots(oldest)
+        return replaced
 
     def _abort(
         self, name: str, one: Transaction, outcome: Outcome, now: Moment, reply: T
@@ -353,6 +369,10 @@ class TransactionShard:
         # The previous owner's clock may have been ahead (invariant 36, clocks).
         passed_ms = max(0, now.wall_ms - since_ms)
         self._timers.set(name, now.monotonic_ms + limit_ms - passed_ms)
+
+
+def _slots(name: str) -> int:
+    return 1 + len(name.encode()) // _BYTES_PER_SLOT
 
 
 def _first_epoch(unused_id: int) -> Producer:

@@ -36,9 +36,11 @@ class Transaction:
             lambda joined, core, now: core.transactions.commit(joined, "", 0, offsets, {}, now),
         )
 
-    async def commit(self):
+    async def commit(self, image_version=0):
         outcome = pb.TransactionOutcome(producer_id=1, number=1, committed=True)
-        request = pb.EndPendingOffsetsRequest(group_id="g", outcome=outcome)
+        request = pb.EndPendingOffsetsRequest(
+            group_id="g", outcome=outcome, image_version=image_version
+        )
         await self.node.app.transaction_commits.end_pending_offsets(request, None)
 
     async def waiting_fetch(self):
@@ -82,6 +84,20 @@ async def test_an_outcome_that_arrives_during_the_join_leaves_no_pending_offset(
         with refused("INVALID_TRANSACTION_STATE"):
             await transaction.add(during_join=transaction.commit)
         assert not (await transaction.node.ask("FetchOffsets", FETCH)).offsets
+
+
+async def test_an_outcome_is_rejected_until_the_image_shows_the_lease_of_its_sender():
+    """Otherwise a later join could reach a former owner, for which the transaction is open."""
+
+    async def stays_behind(version, **_):
+        raise ServiceError(Reason.TIMED_OUT, f"the image has not reached version {version}")
+
+    async with transaction_in(CoordinatorCluster()) as transaction:
+        view = transaction.node.view
+        view.wait_for_version = stays_behind
+        await transaction.commit(view.image.version)
+        with refused("TIMED_OUT"):
+            await transaction.commit(view.image.version + 1)
 
 
 @pytest.mark.parametrize(

@@ -249,6 +249,13 @@ def test_an_idle_id_expires_and_its_producer_can_start_again():
     assert bench.init(producer) == (8, 0)
 
 
+def test_a_producer_may_repeat_the_request_that_recreates_its_expired_id():
+    bench = Bench()
+    producer = bench.init()
+    bench.wait(CONFIG.id_expiration_ms)
+    assert [bench.init(producer), bench.init(producer)] == [(8, 0), (8, 0)]
+
+
 def test_an_id_with_an_open_transaction_never_expires():
     bench, _ = opened(id_expiration_ms=10)
     bench.wait(TIMEOUT_MS - 1)
@@ -279,6 +286,23 @@ def test_a_full_shard_replaces_only_an_id_that_has_long_been_idle():
     bench.join(producer, A)
     bench.init(name="new")
     assert list(bench.replayed().transactions) == ["t", "new"]
+
+
+def test_a_long_id_takes_the_space_of_several_short_ones():
+    bench, long = Bench(ids_per_shard_max=4), "x" * 600
+    for name in "abc":
+        bench.init(name=name)
+    assert reason_of(bench.init, name=long) is Reason.THROTTLED
+    bench.wait(CONFIG.timeout_ms_max)
+    bench.init(name=long)
+    bench.fail_over()
+    assert list(bench.shard.transactions) == ["c", long]
+
+
+def test_a_full_shard_rejects_a_new_id_before_a_producer_id_is_allocated():
+    bench, _ = opened(ids_per_shard_max=1)
+    assert reason_of(bench.init, name="new") is Reason.THROTTLED
+    assert bench.last_id == 7
 
 
 def test_a_transaction_that_would_not_fit_into_a_record_is_rejected():
