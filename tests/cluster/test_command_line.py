@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from millstream import __version__
+from millstream import Producer, __version__
 from tests.fakes.interfaces import ports_in_a_row
 
 MILLSTREAM = [sys.executable, "-m", "millstream_server.cli"]
@@ -194,6 +194,26 @@ def test_a_second_process_on_the_folder_is_refused(shell: Shell):
     code, _, err = shell.run("up", "--data", str(shell.folder), "--port", "1")
     assert code == 1
     assert "port 1" in err or "another process uses" in err
+
+
+def test_an_export_has_only_the_committed_records(shell: Shell):
+    shell.out("topic", "create", "exported", "-p", "1")
+    with Producer(
+        bootstrap_servers=shell.address, transactional_id="export", transaction_timeout_ms=600_000
+    ) as producer:
+        with producer.transaction():
+            producer.send("exported", b"committed")
+        producer.begin_transaction()
+        producer.send("exported", b"aborted")
+        producer.flush()
+        producer.abort_transaction()
+        with producer.transaction():
+            producer.send("exported", b"open")
+            producer.flush()
+            code, out, err = shell.run("consume", "exported", "-e", "--format", "jsonl")
+    assert code == 0
+    assert [json.loads(line)["value"] for line in out.splitlines()] == ["committed"]
+    assert "an open transaction holds back the records from offset 4" in err
 
 
 def test_a_restart_keeps_everything(shell: Shell, ports: list[int]):
