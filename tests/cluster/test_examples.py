@@ -130,6 +130,25 @@ def test_counts_survive_a_kill_that_comes_before_the_commit(own_node, start):
     assert printed(counter, "00:01/0 (.*)")[1] == '{"UNKNOWN": 1}'
 
 
+def test_each_error_causes_one_alert_although_the_program_is_killed(own_node, start):
+    with Admin(bootstrap_servers=own_node.address) as admin:
+        admin.create_topics([NewTopic("alerts", 1)])
+    log(own_node, 0, "ERROR", "INFO", None)
+    first = start("error_alerts.py")
+    printed(first, "committed")
+    log(own_node, 0, "ERROR", "ERROR")
+    first.kill()
+    first.wait()
+    with Producer(bootstrap_servers=own_node.address) as producer:
+        producer.send("app-logs", json.dumps({"level": "ERROR", "logger": "last"}), partition=0)
+    start("error_alerts.py")
+    with Consumer(
+        "alerts", bootstrap_servers=own_node.address, auto_offset_reset="earliest"
+    ) as consumer:
+        alerts = [record.value for record in consumer.consume(4, timeout=90)]
+    assert alerts == [b"error in shop"] * 3 + [b"error in last"]
+
+
 def test_a_topic_becomes_a_data_frame(own_node, start):
     log(own_node, 0, "INFO", "ERROR", "INFO")
     output, _ = start("data_frame.py").communicate()

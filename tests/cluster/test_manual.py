@@ -50,6 +50,7 @@ WITH_ONE_NODE = (
     "docs/quotas.md",
     "docs/search.md",
     "docs/security.md",
+    "docs/transactions.md",
 )
 # The pages whose commands another test or a target runs.
 RUN_ELSEWHERE = {

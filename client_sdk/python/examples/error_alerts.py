@@ -1,0 +1,55 @@
+"""Writes an alert for each error line of ``app-logs`` exactly once, however often it is killed.
+
+Each transaction commits the alerts together with the offsets of the lines that caused them. To run
+several instances, give each its own name as an argument.
+"""
+
+import json
+import os
+import sys
+from contextlib import suppress
+
+from millstream import Consumer, Producer, TransactionAbortedError
+
+SERVERS = os.environ.get("MILLSTREAM_BOOTSTRAP_SERVERS", "127.0.0.1:9092")
+INSTANCE = sys.argv[1] if len(sys.argv) > 1 else "error-alerts-1"
+
+
+def alert_for(line: bytes) -> str | None:
+    with suppress(ValueError, TypeError, KeyError):
+        fields = json.loads(line)
+        if fields["level"] == "ERROR":
+            return f"error in {fields['logger']}"
+    return None
+
+
+def main() -> None:
+    with (
+        Producer(bootstrap_servers=SERVERS, transactional_id=INSTANCE) as producer,
+        Consumer(
+            "app-logs",
+            bootstrap_servers=SERVERS,
+            group_id="error-alerts",
+            group_instance_id=INSTANCE,
+            auto_offset_reset="earliest",
+            enable_auto_commit=False,
+        ) as consumer,
+    ):
+        producer.init_transactions()  # aborts the transaction that a killed run has left open
+        while True:
+            records = consumer.consume(10_000, timeout=0.1)
+            try:
+                with producer.transaction(consumer):
+                    for record in records:
+                        if alert := alert_for(record.value):
+                            producer.send("alerts", alert, key=record.key)
+            except TransactionAbortedError as error:
+                print(f"aborted, and reading the lines again: {error}", flush=True)
+            else:
+                if records:
+                    print(f"committed {len(records)} lines", flush=True)
+
+
+if __name__ == "__main__":
+    with suppress(KeyboardInterrupt):
+        main()

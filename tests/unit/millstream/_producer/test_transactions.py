@@ -1,0 +1,657 @@
+"""Transactions of both producers, against a cluster inside this process."""
+
+import asyncio
+import subprocess
+import sys
+import threading
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from millstream import (
+    Admin,
+    AsyncConsumer,
+    AsyncProducer,
+    Consumer,
+    InvalidConfigError,
+    InvalidProducerIdMappingError,
+    InvalidRequestError,
+    InvalidTransactionStateError,
+    InvalidTransactionTimeoutError,
+    MillstreamError,
+    NewTopic,
+    PermissionDeniedError,
+    Producer,
+    ProducerFencedError,
+    RebalanceListener,
+    RecordTooLargeError,
+    TimedOutError,
+    TopicPartition,
+    TransactionAbortedError,
+    UnavailableError,
+    UnsupportedError,
+)
+from millstream._client import methods
+from millstream.compat import confluent
+from millstream.testing import Cluster
+from tests.cluster.replicated import wait_until
+from tests.fakes.broker import FakeCluster
+
+LIMIT_S = 60
+
+
+class World:
+    """The topics, the group and the transactional id of one test."""
+
+    def __init__(self, cluster: Cluster, admin: Admin) -> None:
+        self.servers = cluster.bootstrap_servers
+        self.admin = admin
+        self.id = uuid.uuid4().hex[:8]
+        self.source, self.sink = f"in-{self.id}", f"out-{self.id}"
+        limits = {"max.message.bytes": "20000"}
+        admin.create_topics([NewTopic(self.source, 2), NewTopic(self.sink, 2, configs=limits)])
+
+    def producer(self, kind: Any = Producer, **more: Any) -> Any:
+        return kind(**{"bootstrap_servers": self.servers, "transactional_id": self.id, **more})
+
+    def consumer(self, kind: Any = Consumer, **more: Any) -> Any:
+        settings = {
+            "bootstrap_servers": self.servers,
+            "group_id": self.id,
+            "auto_offset_reset": "earliest",
+            "enable_auto_commit": False,
+        }
+        return kind(self.source, **{**settings, **more})
+
+    def feed(self, *values: bytes) -> None:
+        """Write to the source's partitions in turn."""
+        with Producer(bootstrap_servers=self.servers) as producer:
+            for index, value in enumerate(values):
+                producer.send(self.source, value, partition=index % 2)
+
+    def output(self, isolation_level: str = "read_committed") -> list[bytes]:
+        """Return the sorted values of the sink, once its transactions have ended."""
+        names = [TopicPartition(self.sink, number) for number in range(2)]
+        found = []
+        with Consumer(
+            bootstrap_servers=self.servers,
+            auto_offset_reset="earliest",
+            isolation_level=isolation_level,
+        ) as consumer:
+            consumer.assign(names)
+            with Consumer(
+                bootstrap_servers=self.servers, isolation_level="read_uncommitted"
+            ) as raw:
+                ends = raw.end_offsets(names)
+
+            def is_read() -> bool:
+                found.extend(record.value for record in consumer.consume(10_000, timeout=0.01))
+                return all(consumer.position(name) >= ends[name] for name in names)
+
+            wait_until(is_read, "the end of the sink", pause_s=0)
+        return sorted(found)
+
+    def wait_for_state(self, *states: str) -> None:
+        def has_state() -> bool:
+            return self.id in [one.transactional_id for one in self.admin.list_transactions(states)]
+
+        wait_until(has_state, f"the state {states}")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster() as running:
+        yield running
+
+
+@pytest.fixture
+def world(cluster: Cluster) -> Iterator[World]:
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        yield World(cluster, admin)
+
+
+def copy(world: World, producer: Producer, records: list[Any]) -> None:
+    for record in records:
+        producer.send(world.sink, record.value)
+
+
+def values(records: list[Any]) -> list[bytes]:
+    return sorted(record.value for record in records)
+
+
+# ---- writing
+
+
+def test_a_block_commits_and_an_exception_aborts(world: World) -> None:
+    with world.producer() as producer:
+        for value in (b"a", b"bad", b"interrupted", b"c"):
+            with suppress(ValueError, KeyboardInterrupt), producer.transaction():
+                for partition in range(2):
+                    producer.send_and_wait(world.sink, value, partition=partition)
+                if len(value) > 1:
+                    raise ValueError if value == b"bad" else KeyboardInterrupt
+    assert world.output() == [b"a", b"a", b"c", b"c"]
+    assert len(world.output("read_uncommitted")) == 8
+
+
+def test_a_commit_does_not_wait_for_linger_ms(world: World) -> None:
+    with world.producer(linger_ms=3_600_000, delivery_timeout_ms=7_200_000) as producer:
+        producer.begin_transaction()
+        producer.send_many(world.sink, [b"a", b"b"])
+        producer.commit_transaction(LIMIT_S)
+    assert world.output() == [b"a", b"b"]
+
+
+def test_calls_in_the_wrong_order_are_rejected(world: World) -> None:
+    with world.producer() as producer:
+        with pytest.raises(InvalidTransactionStateError, match="no transaction is open"):
+            producer.send(world.sink, b"before")
+        with pytest.raises(InvalidTransactionStateError, match="no transaction is open"):
+            producer.commit_transaction()
+        producer.abort_transaction()
+        with producer.transaction():
+            producer.send(world.sink, b"inside", partition=0)
+            with pytest.raises(InvalidTransactionStateError, match="already open"):
+                producer.transaction().__enter__()
+        with pytest.raises(InvalidTransactionStateError, match="no transaction is open"):
+            producer.send(world.sink, b"after", partition=0)
+    assert world.output() == [b"inside"]
+
+
+def test_unusable_settings_are_named(world: World) -> None:
+    for settings, kind in (
+        ({"transactional_id": ""}, InvalidConfigError),
+        ({"transaction_timeout_ms": 2_000_000_000}, InvalidTransactionTimeoutError),
+    ):
+        with world.producer(**settings) as producer, pytest.raises(kind, match="transaction"):
+            producer.init_transactions()
+    with world.producer() as producer:
+        for setting, value in (("enable_auto_commit", True), ("group_id", "")):
+            with (
+                world.consumer(**{setting: value}) as consumer,
+                pytest.raises(InvalidConfigError, match=setting.replace("_", ".")),
+            ):
+                producer.transaction(consumer).__enter__()
+        with pytest.raises(InvalidRequestError, match="expected a Consumer"):
+            producer.transaction("readers").__enter__()
+
+
+def test_a_server_without_transactions_is_explained() -> None:
+    with (
+        FakeCluster() as old,
+        Producer(bootstrap_servers=old.bootstrap, transactional_id="t") as producer,
+        pytest.raises(UnsupportedError, match="metadata version 5"),
+    ):
+        producer.begin_transaction()
+
+
+def test_a_rejected_record_prevents_the_commit_of_all_others(world: World) -> None:
+    with world.producer() as producer:
+        producer.begin_transaction()
+        producer.send_and_wait(world.sink, b"good", partition=0)
+        producer.send(world.sink, bytes(30_000), partition=1)
+        with pytest.raises(RecordTooLargeError) as raised:
+            producer.commit_transaction()
+        assert raised.value.abortable
+        with pytest.raises(RecordTooLargeError):
+            producer.send(world.sink, b"more")
+        producer.abort_transaction()
+        with producer.transaction():
+            producer.send(world.sink, b"next", partition=1)
+    assert world.output() == [b"next"]
+
+
+def test_a_purged_record_prevents_the_commit(world: World) -> None:
+    with world.producer(linger_ms=3_600_000, delivery_timeout_ms=7_200_000) as producer:
+        producer.begin_transaction()
+        producer.send(world.sink, b"purged")
+        producer.purge()
+        with pytest.raises(MillstreamError) as raised:
+            producer.commit_transaction()
+        assert (raised.value.code, raised.value.abortable) == ("PURGED", True)
+
+
+def test_a_send_of_another_thread_is_committed_or_fails(world: World) -> None:
+    receipts, stop = {}, threading.Event()
+
+    def send() -> None:
+        number = 0
+        while not stop.wait(0.0001):
+            number += 1
+            with suppress(InvalidTransactionStateError):
+                receipts[b"%d" % number] = producer.send(world.sink, b"%d" % number)
+
+    with world.producer() as producer:
+        thread = threading.Thread(target=send)
+        thread.start()
+        try:
+            for _ in range(10):
+                with producer.transaction():
+                    before = len(receipts)
+                    wait_until(lambda goal=before: len(receipts) > goal, "a send", pause_s=0.001)
+        finally:
+            stop.set()
+            thread.join()
+        delivered = [value for value, one in receipts.items() if one.exception(LIMIT_S) is None]
+    assert world.output() == sorted(delivered)
+
+
+@pytest.mark.parametrize("sends_again", [False, True])
+def test_a_second_producer_fences_the_first(world: World, sends_again: bool) -> None:
+    with world.producer() as first, world.producer() as second:
+        first.begin_transaction()
+        first.send_and_wait(world.sink, b"zombie", partition=0)
+        with second.transaction():
+            second.send(world.sink, b"successor")
+        if sends_again:
+            first.send(world.sink, b"zombie", partition=1)
+        with pytest.raises(ProducerFencedError) as raised:
+            first.commit_transaction()
+        assert (raised.value.fatal, raised.value.indeterminate) == (True, False)
+        with pytest.raises(ProducerFencedError):
+            first.begin_transaction()
+    assert world.output() == [b"successor"]
+
+
+@pytest.mark.parametrize("partition", [None, 0, 1])
+def test_a_producer_continues_after_the_coordinator_has_aborted(
+    world: World, partition: int | None
+) -> None:
+    with world.producer() as producer:
+        producer.begin_transaction()
+        producer.send_and_wait(world.sink, b"aborted", partition=0)
+        world.admin.abort_transaction(world.id)
+        world.wait_for_state("complete_abort")
+        if partition is not None:
+            error = producer.send(world.sink, b"late", partition=partition).exception()
+            assert isinstance(error, TransactionAbortedError)
+        with pytest.raises(TransactionAbortedError):
+            producer.commit_transaction()
+        producer.abort_transaction()
+        with producer.transaction():
+            producer.send(world.sink, b"next", partition=0)
+    assert world.output() == [b"next"]
+
+
+def test_a_transaction_times_out(world: World) -> None:
+    with world.producer(transaction_timeout_ms=1) as producer:
+        producer.begin_transaction()
+        producer.send(world.sink, b"slow").exception()
+        world.wait_for_state("complete_abort")
+        with pytest.raises(TransactionAbortedError):
+            producer.commit_transaction()
+    assert world.output() == []
+
+
+def test_a_producer_continues_after_its_id_has_expired() -> None:
+    with (
+        Cluster(config={"transactional.id.expiration.ms": 1000}) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        world = World(cluster, admin)
+        with world.producer() as producer:
+            producer.init_transactions()
+            wait_until(lambda: not admin.list_transactions(), "the expiry")
+            with pytest.raises(TransactionAbortedError) as raised, producer.transaction():
+                producer.send(world.sink, b"first")
+            assert isinstance(raised.value.__cause__, InvalidProducerIdMappingError)
+            while not world.output():  # On a slow machine, the id may expire again.
+                with suppress(TransactionAbortedError), producer.transaction():
+                    producer.send(world.sink, b"second")
+        assert world.output() == [b"second"]
+
+
+def test_an_abort_does_not_wait_for_a_dead_leader() -> None:
+    with (
+        Cluster(brokers=2) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+        Producer(
+            bootstrap_servers=cluster.bootstrap_servers,
+            transactional_id="t",
+            delivery_timeout_ms=3_600_000,
+        ) as producer,
+    ):
+        cluster_ids = [node.node_id for node in admin.describe_cluster().nodes if node.is_broker]
+        admin.create_topics([NewTopic("t", 2, 1)])
+        cluster.stop(cluster_ids[1])
+        producer.begin_transaction()
+        receipts = [producer.send("t", b"v", partition=number) for number in range(2)]
+        with pytest.raises(TimedOutError):
+            producer.commit_transaction(timeout=0.2)
+        producer.abort_transaction(LIMIT_S)
+        assert any(isinstance(one.exception(0), TransactionAbortedError) for one in receipts)
+
+
+def test_closing_aborts_the_open_transaction(world: World) -> None:
+    with world.producer(transaction_timeout_ms=3_600_000) as producer:
+        producer.begin_transaction()
+        producer.send_and_wait(world.sink, b"open")
+    assert world.output() == []
+
+
+def test_the_exit_aborts_the_open_transaction_and_a_forked_child_does_not(world: World) -> None:
+    program = f"""
+import os, sys, millstream
+producer = millstream.Producer(
+    bootstrap_servers={world.servers!r}, transactional_id="exit", transaction_timeout_ms=3_600_000
+)
+with producer.transaction():
+    producer.send_and_wait({world.sink!r}, b"committed")
+    if os.fork() == 0:
+        sys.exit()
+    os.wait()
+producer.begin_transaction()
+producer.send_and_wait({world.sink!r}, b"open")
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert done.stderr.count(b"exiting with an open transaction") == 1
+    assert world.output() == [b"committed"]
+
+
+# ---- lost requests and responses
+
+
+class Ends:
+    """Intercepts a producer's EndTransaction calls. Each script entry handles one attempt."""
+
+    def __init__(self, producer: AsyncProducer) -> None:
+        self.script: list[Callable[[Callable[[], Any]], Any]] = []
+        self.count = 0
+        call_once = producer._client._call_once
+
+        async def intercept(method: Any, *arguments: Any) -> Any:
+            if method is methods.END_TRANSACTION:
+                self.count += 1
+                if self.script:
+                    return await self.script.pop(0)(lambda: call_once(method, *arguments))
+            return await call_once(method, *arguments)
+
+        producer._client._call_once = intercept
+
+
+async def lose_response(call: Callable[[], Any]) -> None:
+    await call()
+    raise UnavailableError("the response was lost")
+
+
+async def test_a_commit_is_retried_until_its_outcome_is_known(world: World) -> None:
+    async with world.producer(AsyncProducer, retry_backoff_ms=1) as producer:
+        Ends(producer).script += [lose_response] * 3
+        for value in (b"a", b"b"):
+            async with producer.transaction():
+                await producer.send(world.sink, value, partition=0)
+    assert world.output() == [b"a", b"b"]
+
+
+async def test_an_error_after_a_lost_response_is_indeterminate(world: World) -> None:
+    async def deny(_: object) -> None:
+        raise PermissionDeniedError("the permission was revoked")
+
+    async with world.producer(AsyncProducer) as producer:
+        Ends(producer).script += [lose_response, deny]
+        await producer.begin_transaction()
+        await producer.send(world.sink, b"a")
+        with pytest.raises(PermissionDeniedError) as raised:
+            await producer.commit_transaction()
+        error = raised.value
+        assert (error.indeterminate, error.fatal, error.abortable) == (True, True, False)
+    assert world.output() == [b"a"]
+
+
+@pytest.mark.parametrize("then", ["commit", "abort"])
+async def test_a_commit_continues_after_its_timeout(world: World, then: str) -> None:
+    arrived, released = asyncio.Event(), asyncio.Event()
+
+    async def hold(call: Callable[[], Any]) -> Any:
+        arrived.set()
+        await released.wait()
+        return await call()
+
+    async with world.producer(AsyncProducer) as producer:
+        Ends(producer).script.append(hold)
+        await producer.begin_transaction()
+        await producer.send(world.sink, b"a")
+        with pytest.raises(TimedOutError) as raised:
+            await producer.commit_transaction(timeout=0)
+        assert raised.value.indeterminate
+        await arrived.wait()
+        with pytest.raises(InvalidTransactionStateError):
+            await producer.send(world.sink, b"during")
+        released.set()
+        if then == "commit":
+            await producer.commit_transaction()
+        else:
+            with pytest.raises(InvalidTransactionStateError, match="commit has succeeded"):
+                await producer.abort_transaction()
+        async with producer.transaction():
+            await producer.send(world.sink, b"b")
+    assert world.output() == [b"a", b"b"]
+
+
+async def test_an_empty_transaction_makes_no_request(world: World) -> None:
+    async with world.producer(AsyncProducer) as producer:
+        ends = Ends(producer)
+        async with producer.transaction():
+            pass
+        assert ends.count == 0
+
+
+async def test_cancellation_aborts_and_rewinds(world: World) -> None:
+    world.feed(b"a", b"b")
+    async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
+        sent = asyncio.Event()
+
+        async def process(*, stalls: bool) -> None:
+            async with producer.transaction(consumer):
+                for record in await consumer.consume(2, LIMIT_S):
+                    await producer.send_and_wait(world.sink, record.value)
+                sent.set()
+                if stalls:
+                    await asyncio.Event().wait()
+
+        task = asyncio.create_task(process(stalls=True))
+        await sent.wait()
+        task.cancel()
+        await asyncio.wait((task,))
+        assert task.cancelled()
+        await process(stalls=False)
+    assert world.output() == [b"a", b"b"]
+
+
+# ---- with a consumer
+
+
+def test_offsets_are_committed_only_with_their_transaction(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as consumer:
+        with producer.transaction(consumer):
+            copy(world, producer, consumer.consume(2, LIMIT_S))
+        world.feed(b"c", b"d")
+        producer.begin_transaction()
+        copy(world, producer, consumer.consume(2, LIMIT_S))
+        producer.send_offsets(consumer)
+        producer.abort_transaction()
+        assert values(consumer.consume(2, LIMIT_S)) == [b"c", b"d"]
+    with world.consumer() as successor:
+        assert values(successor.consume(2, LIMIT_S)) == [b"c", b"d"]
+    assert world.output() == [b"a", b"b"]
+
+
+def test_only_received_records_count_and_explicit_offsets_are_kept(world: World) -> None:
+    world.feed(b"a", b"b", b"c", b"d", b"e", b"f")
+    names = [TopicPartition(world.source, number) for number in range(2)]
+    with world.producer() as producer, world.consumer() as consumer:
+        with producer.transaction(consumer):
+            record = consumer.getone()
+        world.wait_for_state("complete_commit")
+        assert consumer.committed(names[record.partition]) == 1
+        assert not consumer.committed(names[1 - record.partition])
+        with producer.transaction():
+            consumer.consume(5, LIMIT_S)
+            producer.send_offsets(consumer, {names[0]: (2, "note")})
+        world.wait_for_state("complete_commit")
+        assert consumer.committed_offsets(names[:1])[names[0]][:2] == (2, "note")
+
+
+def test_an_abort_does_not_skip_records_of_a_consumer_that_started_at_the_end(world: World) -> None:
+    world.feed(b"old", b"old")
+    with world.producer() as producer, world.consumer(auto_offset_reset="latest") as consumer:
+        wait_until(lambda: consumer.poll(0.01) or len(consumer.assignment()) == 2, "partitions")
+        assert [consumer.position(name) for name in consumer.assignment()] == [1, 1]
+        world.feed(b"a", b"b")
+        for _ in range(3):
+            with suppress(ValueError), producer.transaction(consumer):
+                assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
+                raise ValueError
+
+
+def test_an_abort_before_the_first_offsets_loses_no_input(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as consumer:
+        producer.begin_transaction()
+        copy(world, producer, consumer.consume(2, LIMIT_S))
+        producer.abort_transaction()
+        with pytest.raises(TransactionAbortedError), producer.transaction():
+            producer.send_offsets(consumer)
+        assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
+
+
+def test_records_from_before_an_abort_cannot_be_committed(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as consumer:
+        records = consumer.consume(2, LIMIT_S)
+        with suppress(ValueError), producer.transaction(consumer):
+            raise ValueError
+        with (
+            pytest.raises(InvalidTransactionStateError, match="poll again"),
+            producer.transaction(consumer),
+        ):
+            copy(world, producer, records)
+    assert world.output() == []
+
+
+def share(first: Consumer, second: Consumer) -> list[Any]:
+    """Poll until each member has one partition, and return the second member's records."""
+    records = []
+
+    def is_shared() -> bool:
+        assert first.poll(0.01) is None
+        records.extend(second.consume(10, 0.01))
+        return len(first.assignment()) == len(second.assignment()) == 1
+
+    wait_until(is_shared, "the rebalance")
+    return records
+
+
+def test_a_rebalance_in_a_transaction_neither_duplicates_nor_loses_output(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as first:
+        producer.begin_transaction()
+        copy(world, producer, first.consume(2, LIMIT_S))
+        with world.consumer() as second, world.producer(transactional_id="second") as other:
+            moved = share(first, second) or second.consume(1, LIMIT_S)
+            with other.transaction(second):
+                copy(world, other, moved)
+            with pytest.raises(TransactionAbortedError, match="has lost"):
+                producer.send_offsets(first)
+            with pytest.raises(TransactionAbortedError):
+                producer.commit_transaction()
+            producer.abort_transaction()
+            with producer.transaction(first):
+                copy(world, producer, first.consume(1, LIMIT_S))
+    assert world.output() == [b"a", b"b"]
+
+
+def test_a_listener_can_commit_before_a_partition_is_revoked(world: World) -> None:
+    class Committing(RebalanceListener):
+        def on_revoke(self, partitions: list[TopicPartition]) -> None:
+            if len(partitions) == 1 and first.assignment():
+                producer.send_offsets(first)
+                producer.commit_transaction()
+                producer.begin_transaction()
+
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as first:
+        first.subscribe([world.source], listener=Committing())
+        producer.begin_transaction()
+        copy(world, producer, first.consume(2, LIMIT_S))
+        with world.consumer() as second:
+            assert share(first, second) == []
+            assert [second.position(name) for name in second.assignment()] == [1]
+            producer.send_offsets(first)
+            producer.commit_transaction()
+    assert world.output() == [b"a", b"b"]
+
+
+def test_a_new_owner_waits_for_pending_offsets(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer:
+        producer.begin_transaction()
+        with world.consumer() as first:
+            first.consume(2, LIMIT_S)
+            producer.send_offsets(first)
+        with world.consumer() as second:
+            wait_until(lambda: second.poll(0.01) or second.assignment(), "partitions")
+            assert second.poll(0.3) is None
+            producer.commit_transaction()
+            world.feed(b"c")
+            assert second.getone().value == b"c"
+
+
+def test_ends_and_lag_follow_the_isolation_level(world: World) -> None:
+    name = TopicPartition(world.source, 0)
+    with (
+        world.producer() as producer,
+        world.consumer(group_id="") as committed,
+        world.consumer(group_id="", isolation_level="read_uncommitted") as uncommitted,
+    ):
+        world.feed(b"plain")
+        producer.begin_transaction()
+        producer.send_and_wait(world.source, b"open", partition=0)
+        assert values(uncommitted.consume(2, LIMIT_S)) == [b"open", b"plain"]
+        assert committed.getone().value == b"plain"
+        assert (committed.end_offsets([name])[name], committed.lag(name)) == (1, 0)
+        assert uncommitted.end_offsets([name])[name] == 2
+        producer.abort_transaction()
+
+        def is_at_the_end() -> bool:
+            assert committed.poll(0.01) is None
+            return committed.position(name) == 3
+
+        wait_until(is_at_the_end, "the position after the marker")
+        assert (committed.end_offsets([name])[name], committed.lag(name)) == (3, 0)
+
+
+def test_the_methods_of_confluent_kafka_work(world: World) -> None:
+    world.feed(b"a")
+    servers = {"bootstrap.servers": world.servers}
+    reading = {"group.id": world.id, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    with (
+        confluent.Producer({**servers, "transactional.id": world.id}) as producer,
+        confluent.Consumer({**servers, **reading}) as consumer,
+    ):
+        consumer.subscribe([world.source])
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce(world.sink, consumer.poll(LIMIT_S).value())
+        positions = consumer.position(consumer.assignment())
+        producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata())
+        producer.commit_transaction()
+        world.wait_for_state("complete_commit")
+        assert [one.offset for one in consumer.committed(positions)] == [1, 0]
+        producer.begin_transaction()
+        producer.produce(world.sink, bytes(30_000))
+        with pytest.raises(confluent.KafkaException) as raised:
+            producer.commit_transaction()
+        assert raised.value.args[0].txn_requires_abort()
+        producer.abort_transaction()
+    assert world.output() == [b"a"]
+
+
+@pytest.mark.parametrize("words", ["transactional id", "transactional_id"])
+def test_a_denial_names_the_transactional_id(words: str) -> None:
+    error = PermissionDeniedError(f"User:a does not have the permission WRITE on the {words} 't'")
+    assert (error.resource_type, error.resource) == ("transactional_id", "t")
