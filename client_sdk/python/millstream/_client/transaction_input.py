@@ -1,6 +1,6 @@
 """What a transactional producer needs from the consumer whose records it processes."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
 from typing import Protocol
@@ -23,6 +23,9 @@ class GroupOffsets:
     member_id: str
     member_epoch: int
     offsets: list[OffsetCommit]
+    # Returns True if the consumer has since lost one of the partitions and received it again. Any
+    # thread may call it.
+    was_reassigned: Callable[[], bool]
 
 
 class TransactionInput(Protocol):

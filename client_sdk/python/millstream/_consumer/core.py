@@ -426,16 +426,22 @@ class ConsumerCore:
         own their partitions."""
         ticket = CommitTicket(self._with_topic_ids(offsets), 0)
         group, known = self.group, self.fetcher.partitions
+        held = {name: known[name] for name in offsets if name in known}
+
+        def was_reassigned() -> bool:
+            return any(known.get(name, one) is not one for name, one in held.items())
+
         if not self._is_member:
-            ticket.generations = {name: known[name].generation for name in offsets if name in known}
-            return GroupOffsets(self.config.group_id, "", 0, offset_messages(ticket))
+            ticket.generations = {name: one.generation for name, one in held.items()}
+            messages = offset_messages(ticket)
+            return GroupOffsets(self.config.group_id, "", 0, messages, was_reassigned)
         for name in offsets:
             if name not in group.owned:
                 raise TransactionAbortedError(
                     f"{name.topic}-{name.partition} is not assigned to the consumer"
                 )
-        messages = offset_messages(ticket)
-        return GroupOffsets(self.config.group_id, group.member_id, group.member_epoch, messages)
+        member = group.member_id, group.member_epoch
+        return GroupOffsets(self.config.group_id, *member, offset_messages(ticket), was_reassigned)
 
     def rewind(self, now_ms: int) -> None:
         """Return all partitions to their committed offsets, because a transaction was aborted."""

@@ -105,6 +105,12 @@ class Transactions:
         async with self._sending_offsets:
             try:
                 await self._calls.commit_offsets(identity, offsets)
+                # The consumer may have looked up its position before these offsets were pending,
+                # and would then deliver their records again.
+                if offsets.was_reassigned():
+                    raise TransactionAbortedError(
+                        "a partition was assigned to the consumer again while its offset was sent"
+                    )
             except BaseException as error:
                 # Fail before the lock is released, because a commit may be waiting for it.
                 if self._sender.identity is not identity:

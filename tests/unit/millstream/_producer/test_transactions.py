@@ -586,6 +586,34 @@ def test_a_listener_can_commit_before_a_partition_is_revoked(world: World) -> No
     assert world.output() == [b"a", b"b"]
 
 
+async def test_a_partition_that_returns_before_its_offset_is_stored_aborts(world: World) -> None:
+    """The consumer finds no pending offset, so it would deliver the same record again."""
+    world.feed(b"a")
+    name = TopicPartition(world.source, 0)
+    consumer = AsyncConsumer(
+        bootstrap_servers=world.servers,
+        group_id=world.id,
+        auto_offset_reset="earliest",
+        enable_auto_commit=False,
+    )
+    async with world.producer(AsyncProducer) as producer, consumer:
+        commit_offsets = producer._transactions._calls.commit_offsets
+
+        async def overtaken(*arguments: Any) -> None:
+            consumer.assign([])
+            consumer.assign([name])
+            assert await consumer.position(name) == 0
+            await commit_offsets(*arguments)
+
+        producer._transactions._calls.commit_offsets = overtaken
+        consumer.assign([name])
+        with pytest.raises(TransactionAbortedError, match="assigned to the consumer again"):
+            async with producer.transaction(consumer):
+                await producer.send(world.sink, (await consumer.getone()).value)
+        assert (await consumer.getone()).value == b"a"
+    assert world.output() == []
+
+
 def test_a_new_owner_waits_for_pending_offsets(world: World) -> None:
     world.feed(b"a", b"b")
     with world.producer() as producer:
