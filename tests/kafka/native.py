@@ -44,6 +44,18 @@ class Native:
                         topic, one.value, one.key, one.headers, partition, one.timestamp_ms
                     )
 
+    def producer(self, transactional_id):
+        return Producer.from_config(self._config | {"transactional.id": transactional_id})
+
+    def settle(self, transactional_id):
+        """Wait until the markers of the id's last transaction are written, and return its state."""
+
+        def state():
+            return self.admin.describe_transaction(transactional_id).state
+
+        until(lambda: state().startswith("complete"))
+        return state()
+
     def offset(self, topic, spec):
         partition = TopicPartition(topic, 0)
         return self.admin.list_offsets({partition: spec})[partition].offset
@@ -52,7 +64,7 @@ class Native:
         return self.offset(topic, OffsetSpec.latest())
 
     def consume(self, topic):
-        """All that the first partition has."""
+        """Return all committed records of the first partition, which has no open transaction."""
         end, partition, read = self.end(topic), TopicPartition(topic, 0), []
         with Consumer.from_config(self._config | {"auto.offset.reset": "earliest"}) as consumer:
             consumer.assign([partition])

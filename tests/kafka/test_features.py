@@ -249,9 +249,54 @@ def test_tls(kind, secured, tmp_path):
 
 
 def test_transactions(client, native):
-    """Transactions fail with an error instead of a timeout"""
+    """Commit transactions; the SDK reads their records"""
     topic = native.topic()
-    with pytest.raises(client.error, match=r"(?i)support|authoriz") as refusal:
-        client.begin_transaction(topic)
-    assert "timed out" not in str(refusal.value).lower()
-    assert native.end(topic) == 0
+    client.transaction(topic, [b"first"] * 3)
+    client.transaction(topic, [b"second"] * 2)
+    assert native.settle(topic) == "complete_commit"
+    assert values(native.consume(topic)) == [b"first"] * 3 + [b"second"] * 2
+
+
+def test_isolation_levels(client, native):
+    """Skip aborted records with `read_committed`, and read them with `read_uncommitted`"""
+    topic, sent = native.topic(), [b"first", b"aborted", b"second"]
+    with native.producer(topic) as producer:
+        for value in sent:
+            producer.begin_transaction()
+            producer.send(topic, value)
+            producer.flush()
+            (producer.abort_transaction if value == b"aborted" else producer.commit_transaction)()
+    read = client.consume(topic, 2, "read_committed")
+    assert [(one.offset, one.value) for one in read] == [(0, b"first"), (4, b"second")]
+    assert values(client.consume(topic, 3, "read_uncommitted")) == sent
+
+
+def test_aborting_transactions(client, native):
+    """Abort a transaction; neither the client nor the SDK reads its records"""
+    topic = native.topic()
+    client.transaction(topic, [b"aborted"] * 3, commit=False)
+    client.transaction(topic, [b"committed"])
+    assert values(client.consume(topic, 1, "read_committed")) == [b"committed"]
+    assert values(native.consume(topic)) == [b"committed"]
+
+
+def test_offsets_in_transactions(client, native):
+    """Commit a group's offsets together with records"""
+    topic, group = native.topic(), new_name()
+    native.produce(topic, [Record(None, b"input")] * 7)
+    native.commit(group, topic, 1)
+    client.transaction(topic, [b"output"], commit=False, group=group)
+    native.settle(topic)
+    assert native.committed(group) == {0: 1}
+    client.transaction(topic, [b"output"], group=group)
+    native.settle(topic)
+    assert native.committed(group) == {0: 7}
+
+
+def test_fencing(client, native):
+    """A new producer with the same `transactional.id` fences the old one"""
+    topic = native.topic()
+    with pytest.raises(client.error, match=r"(?i)fenced"):
+        client.transaction(topic, [b"old"], meanwhile=lambda: client.transaction(topic, [b"new"]))
+    native.settle(topic)
+    assert values(native.consume(topic)) == [b"new"]

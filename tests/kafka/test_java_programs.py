@@ -44,14 +44,6 @@ def test_the_quorum_tool_names_the_leader(tools, native):
     assert int(status["LeaderId:"]) == native.admin.describe_quorum().leader_id
 
 
-def test_the_transactions_tool_lists_the_producers_of_a_partition(tools, native):
-    topic = native.topic()
-    native.produce(topic, [Record(None, b"value")] * 5)
-    said = tools.tool(f"transactions describe-producers --topic {topic} --partition 0")
-    producer = dict(zip(*map(str.split, said.strip().splitlines()), strict=True))
-    assert (producer["LastSequence"], producer["CurrentTransactionStartOffset"]) == ("4", "None")
-
-
 def test_the_log_dirs_tool_describes_brokers_and_coordinators(tools, native):
     brokers = json.loads(tools.tool("log-dirs --describe").splitlines()[-1])["brokers"]
     assert [len(one["logDirs"]) for one in brokers] == [1] * 5

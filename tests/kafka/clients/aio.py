@@ -26,7 +26,10 @@ from tests.kafka.clients.members import ThreadMember
 
 
 def _blocking(function):
-    return lambda *given: asyncio.run(asyncio.wait_for(function(*given), TIMEOUT_S))
+    def run(*given, **named):
+        return asyncio.run(asyncio.wait_for(function(*given, **named), TIMEOUT_S))
+
+    return run
 
 
 class Aio(Client):
@@ -40,8 +43,9 @@ class Aio(Client):
             await asyncio.gather(*[await send(producer, topic, one) for one in records])
 
     @_blocking
-    async def consume(self, topic, count):
-        async with AIOKafkaConsumer(topic, **keywords(self), **READING) as consumer:
+    async def consume(self, topic, count, isolation="read_uncommitted"):
+        given = keywords(self, {"isolation.level": isolation})
+        async with AIOKafkaConsumer(topic, **given, **READING) as consumer:
             return [record(await consumer.getone()) for _ in range(count)]
 
     @_blocking
@@ -61,10 +65,16 @@ class Aio(Client):
         return ThreadMember(_blocking(run))
 
     @_blocking
-    async def begin_transaction(self, topic):
+    async def transaction(self, topic, values, commit=True, group=None, meanwhile=lambda: None):
         producer = AIOKafkaProducer(**keywords(self), transactional_id=topic)
-        try:
+        try:  # ``async with`` would not stop a producer whose start fails.
             await producer.start()
+            await producer.begin_transaction()
+            await asyncio.gather(*[await producer.send(topic, one) for one in values])
+            if group:
+                await producer.send_offsets_to_transaction({TopicPartition(topic, 0): 7}, group)
+            await asyncio.to_thread(meanwhile)
+            await (producer.commit_transaction if commit else producer.abort_transaction)()
         finally:
             await producer.stop()
 

@@ -38,7 +38,7 @@ class Client(ABC):
         """Write to the first partition of a topic."""
 
     @abstractmethod
-    def consume(self, topic, count):
+    def consume(self, topic, count, isolation="read_uncommitted"):
         """The first records of that partition."""
 
     @abstractmethod
@@ -50,5 +50,9 @@ class Client(ABC):
         """A ``Member``; the protocol is "classic", "cooperative" or "consumer"."""
 
     @abstractmethod
-    def begin_transaction(self, topic):
-        """Do what a transactional producer does first."""
+    def transaction(self, topic, values):
+        """Write to a topic in one transaction, whose transactional id is the topic's name.
+
+        Libraries take three more arguments. ``commit=False`` aborts. ``group`` commits the offset 7
+        of the topic's first partition for that group. ``meanwhile`` is called before the end.
+        """

@@ -50,9 +50,9 @@ class Confluent(Client):
     def _config(self, settings):
         return {"bootstrap.servers": self.bootstrap, **self.tls, **settings}
 
-    def _reader(self):
+    def _reader(self, more=None):
         settings = {"group.id": "unused", "enable.auto.commit": False, "check.crcs": True}
-        return closing(Consumer(self._config(settings)))
+        return closing(Consumer(self._config(settings | (more or {}))))
 
     def produce(self, topic, records, settings):
         producer, errors = Producer(self._config(settings)), []
@@ -69,8 +69,8 @@ class Confluent(Client):
         producer.flush(TIMEOUT_S)
         assert errors == [None] * len(records)
 
-    def consume(self, topic, count):
-        with self._reader() as consumer:
+    def consume(self, topic, count, isolation="read_uncommitted"):
+        with self._reader({"isolation.level": isolation}) as consumer:
             consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
             return [_record(message) for message in consumer.consume(count, TIMEOUT_S)]
 
@@ -95,8 +95,20 @@ class Confluent(Client):
 
         return ThreadMember(run)
 
-    def begin_transaction(self, topic):
-        Producer(self._config({"transactional.id": topic})).init_transactions(TIMEOUT_S)
+    def transaction(self, topic, values, commit=True, group=None, meanwhile=lambda: None):
+        producer = Producer(self._config({"transactional.id": topic}))
+        producer.init_transactions(TIMEOUT_S)
+        producer.list_topics(topic, TIMEOUT_S)  # Otherwise it looks for the topic a second later.
+        producer.begin_transaction()
+        for value in values:
+            producer.produce(topic, value)
+        assert producer.flush(TIMEOUT_S) == 0
+        if group:
+            with self._reader({"group.id": group}) as consumer:
+                offsets, member = [TopicPartition(topic, 0, 7)], consumer.consumer_group_metadata()
+                producer.send_offsets_to_transaction(offsets, member, TIMEOUT_S)
+        meanwhile()
+        (producer.commit_transaction if commit else producer.abort_transaction)(TIMEOUT_S)
 
     @cached_property
     def _admin(self):

@@ -55,6 +55,7 @@ def _note(member, line):
 
 class JavaTools(Client):
     name = "Java tools"
+    lacks = ("aborting_transactions", "offsets_in_transactions", "fencing")
     sets_time = False
     error = CommandError
 
@@ -102,10 +103,10 @@ class JavaTools(Client):
             words += ["--compression-codec", codec]
         run(self._command("console-producer", words, settings), b"".join(map(_line, records)))
 
-    def consume(self, topic, count):
+    def consume(self, topic, count, isolation="read_uncommitted"):
         shown = [f"print.{part}=true" for part in ("timestamp", "offset", "headers", "key")]
         words = ["--topic", topic, "--from-beginning", "--max-messages", count]
-        words += repeated("--formatter-property", shown)
+        words += ["--isolation-level", isolation, *repeated("--formatter-property", shown)]
         said = run(self._command("console-consumer", words, {"fetch.max.wait.ms": 100}))
         return [_record(line) for line in said.splitlines() if "\t" in line]
 
@@ -125,8 +126,10 @@ class JavaTools(Client):
             words += ["--group-instance-id", instance]
         return ProcessMember(self._command("verifiable-consumer", words, settings), _note)
 
-    def begin_transaction(self, topic):
-        load = "--num-records 1 --record-size 1 --throughput -1"
+    def transaction(self, topic, values):
+        """The tool picks each record's value at random from the given values."""
+        payloads = self._file(b"\n".join(values).decode())
+        load = f"--num-records {len(values)} --payload-file {payloads} --throughput -1"
         self.tool(f"producer-perf-test --topic {topic} {load} --transactional-id {topic}")
 
     def replicas(self, topic):

@@ -8,6 +8,7 @@ from kafka import (
     KafkaAdminClient,
     KafkaConsumer,
     KafkaProducer,
+    OffsetAndMetadata,
     TopicPartition,
 )
 from kafka.admin import ConfigResource
@@ -33,8 +34,8 @@ class KafkaPython(Client):
     lacks = ("groups_of_kip_848",)
     error = KafkaError
 
-    def _reader(self, topic):
-        given = keywords(self) | READING
+    def _reader(self, topic, settings=None):
+        given = keywords(self, settings) | READING
         return closing(KafkaConsumer(topic, consumer_timeout_ms=TIMEOUT_S * 1000, **given))
 
     def produce(self, topic, records, settings):
@@ -42,8 +43,8 @@ class KafkaPython(Client):
             for future in [send(producer, topic, one) for one in records]:
                 future.get(TIMEOUT_S)
 
-    def consume(self, topic, count):
-        with self._reader(topic) as consumer:
+    def consume(self, topic, count, isolation="read_uncommitted"):
+        with self._reader(topic, {"isolation.level": isolation}) as consumer:
             return [record(message) for message in islice(consumer, count)]
 
     def offset_at(self, topic, timestamp_ms):
@@ -64,9 +65,17 @@ class KafkaPython(Client):
 
         return ThreadMember(run)
 
-    def begin_transaction(self, topic):
+    def transaction(self, topic, values, commit=True, group=None, meanwhile=lambda: None):
         with closing(KafkaProducer(**keywords(self), transactional_id=topic)) as producer:
             producer.init_transactions()
+            producer.begin_transaction()
+            for future in [producer.send(topic, value) for value in values]:
+                future.get(TIMEOUT_S)
+            if group:
+                offsets = {TopicPartition(topic, 0): OffsetAndMetadata(7, "", -1)}
+                producer.send_offsets_to_transaction(offsets, group)
+            meanwhile()
+            (producer.commit_transaction if commit else producer.abort_transaction)()
 
     def _ask(self, method, *given):
         with KafkaAdminClient(**keywords(self)) as client:

@@ -38,6 +38,9 @@ class Kcat(Client):
         "deleting_records",
         "describing_groups",
         "deleting_groups",
+        "aborting_transactions",
+        "offsets_in_transactions",
+        "fencing",
     )
     sets_time = False
     error = CommandError
@@ -54,8 +57,8 @@ class Kcat(Client):
             # null.
             run(self._command(settings, "-PEZ", "-t", topic, "-p0", "-K\t", *options), lines)
 
-    def consume(self, topic, count):
-        settings = {"check.crcs": True, "fetch.wait.max.ms": 100}
+    def consume(self, topic, count, isolation="read_uncommitted"):
+        settings = {"isolation.level": isolation, "check.crcs": True, "fetch.wait.max.ms": 100}
         said = run(self._command(settings, "-CJ", "-t", topic, "-c", count))
         return [_record(line) for line in said.splitlines()]
 
@@ -66,8 +69,8 @@ class Kcat(Client):
         words = ["-u", "-f", r"read %p %o\n", "-G", group, topic]
         return ProcessMember(self._command(member_settings(protocol, instance), *words), _note)
 
-    def begin_transaction(self, topic):
-        self.produce(topic, [Record(None, b"value")], {"transactional.id": topic})
+    def transaction(self, topic, values):
+        self.produce(topic, [Record(None, one) for one in values], {"transactional.id": topic})
 
     def replicas(self, topic):
         (found,) = json.loads(run(self._command({}, "-LJ", "-t", topic)))["topics"]
