@@ -55,8 +55,11 @@ class ForcedAborts:
             with AuditLine("AbortTransaction", call.caller, fields, bytes.hex):
                 await self._abort(marker, topic, number)
         except ServiceError as error:
-            # Admin clients retry this request after the errors of a partition leader.
-            return ErrorCode.NOT_LEADER_OR_FOLLOWER if may_retry(error) else error.reason.kafka_code
+            code = error.reason.kafka_code
+            if may_retry(error) and code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                # Admin clients retry this request only after the errors of a partition leader.
+                return ErrorCode.NOT_LEADER_OR_FOLLOWER
+            return code
         return ErrorCode.NONE
 
     async def _abort(self, marker: WritableTxnMarker, topic: str, number: int) -> None:
