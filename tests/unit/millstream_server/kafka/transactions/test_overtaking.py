@@ -35,7 +35,9 @@ async def test_a_heartbeat_overtakes_a_transactional_request_but_another_one_doe
         return EndTxnRequest(transactional_id=name, producer_id=1, producer_epoch=0, committed=True)
 
     rest = Operation.NONE, always(), nothing_to_deny
-    server = KafkaServer("127.0.0.1:0", Limits(1 << 20, 100, 600_000), TimeBudget(), tls=None, on_refused=print)
+    server = KafkaServer(
+        "127.0.0.1:0", Limits(1 << 20, 100, 600_000), TimeBudget(), tls=None, on_refused=print
+    )
     ends = Overtaking().allowed_for(Route(end_txn.API, end, *rest))
     server.start([ends, by_tasks(Route(heartbeat.API, beat, *rest))])
     try:
