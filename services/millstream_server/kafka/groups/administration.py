@@ -14,8 +14,9 @@ from millstream_server.coordinator.groups.state.consumer_protocol import (
 )
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.kafka.groups.errors import code_for
-from millstream_server.kafka.groups.local_groups import LocalGroups, each
+from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.groups.visibility import visible_assignment, visible_subscription
+from millstream_server.kafka.port.entries import each
 from millstream_server.kafka.protocol.messages import consumer_group_describe as consumer
 from millstream_server.kafka.protocol.messages import describe_groups as classic
 from millstream_server.kafka.protocol.messages.delete_groups import (

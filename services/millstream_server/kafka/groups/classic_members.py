@@ -10,7 +10,8 @@ from millstream_server.coordinator.groups.handlers.classic_membership import (
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined, Synced
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from millstream_server.kafka.groups.errors import code_for
-from millstream_server.kafka.groups.local_groups import LocalGroups, each
+from millstream_server.kafka.groups.local_groups import LocalGroups
+from millstream_server.kafka.port.entries import each
 from millstream_server.kafka.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from millstream_server.kafka.protocol.messages.join_group import (
     JoinGroupRequest,

@@ -4,14 +4,12 @@ Kafka's clients back off for up to several seconds after an error, while a failo
 of a second.
 """
 
-import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 
-from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.cluster.coordinators import retry_while
@@ -29,13 +27,11 @@ from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.protocol.route import Call
 
 T = TypeVar("T")
-Item = TypeVar("Item")
 
 # How long a request is retried after each error that guarantees that nothing was changed. Only the
 # shard runtime returns these errors, never a handler. NOT_COORDINATOR is retried because the node
 # that answered FindCoordinator may have had a newer image than this node.
 _WAIT_S = {Reason.COORDINATOR_LOADING: 2.0, Reason.NOT_COORDINATOR: 0.05}
-_AT_ONCE = 200
 
 
 class LocalGroups:
@@ -136,13 +132,3 @@ class LocalGroups:
         if not self._plane.image.shards:  # FindCoordinator creates them
             raise ServiceError(Reason.NOT_COORDINATOR, "no group has been used in this cluster yet")
         return self._own_coordinator().shards.of_group(group_id)
-
-
-async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable[Item]) -> list[T]:
-    """Handle the entries of a request in chunks, which share writes and let other requests run."""
-    entries = list(items)
-    answers: list[T] = []
-    for start in range(0, len(entries), _AT_ONCE):
-        portion = entries[start : start + _AT_ONCE]
-        answers += await asyncio.gather(*(start_subtask(answer(one)) for one in portion))
-    return answers

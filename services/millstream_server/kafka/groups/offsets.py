@@ -20,7 +20,8 @@ from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.records import CommittedOffset
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.kafka.groups.errors import code_for
-from millstream_server.kafka.groups.local_groups import LocalGroups, each
+from millstream_server.kafka.groups.local_groups import LocalGroups
+from millstream_server.kafka.port.entries import each
 from millstream_server.kafka.protocol.messages import (
     offset_commit,
     offset_delete,

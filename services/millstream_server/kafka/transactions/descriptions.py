@@ -11,7 +11,7 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.cluster.transactions.shards import image_with_shards
 from millstream_server.kafka.admin.listing import controller_id, listed_nodes
-from millstream_server.kafka.groups.local_groups import each
+from millstream_server.kafka.port.entries import each
 from millstream_server.kafka.protocol.messages import describe_transactions, list_transactions
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.kafka.transactions.errors import code_for, may_retry
