@@ -21,7 +21,11 @@ def leader_frame(
     *values: bytes | None, base_offset: int, leader_epoch: int = 1, **fields: int
 ) -> bytes:
     """A framed batch as a leader has it in its file."""
-    batch = batch_of(*values, **fields)
+    return stored_frame(batch_of(*values, **fields), base_offset, leader_epoch)
+
+
+def stored_frame(batch: bytes, base_offset: int, leader_epoch: int = 1) -> bytes:
+    """Set the broker's fields of a batch, and frame it."""
     head = broker_head(
         parse_header(batch).crc,
         base_offset=base_offset,

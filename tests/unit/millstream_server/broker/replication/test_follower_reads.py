@@ -6,12 +6,14 @@ from typing import Any
 import grpc
 import pytest
 
+from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.partition import Role
+from millstream_server.storage.model.markers import Marker, marker_batch
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
-from tests.fakes.scripted_leader import ScriptedLeader, leader_frame
+from tests.fakes.scripted_leader import ScriptedLeader, leader_frame, stored_frame
 
 
 class Reading:
@@ -84,3 +86,29 @@ async def test_only_the_leader_answers_end_offsets(
     assert follower.replica("logs").state.role is Role.FOLLOWING
     with pytest.raises(Exception, match="node 2 leads"):
         follower.app.replicas.find(metadata.image.topic_ids["logs"], 0)
+
+
+async def test_a_follower_hides_a_transaction_until_it_knows_that_the_abort_is_replicated(
+    leader: ScriptedLeader, follower: BrokerNode, metadata: FakeMetadata
+) -> None:
+    frames = [
+        leader_frame(b"before", base_offset=0),
+        leader_frame(b"a", b"b", base_offset=1, attributes=ATTRIBUTE_TRANSACTIONAL, producer_id=7),
+        leader_frame(b"after", base_offset=3),
+        stored_frame(marker_batch(Marker(7, 0, 1, committed=False)), base_offset=4),
+    ]
+    position = await leader.begin()
+    await leader.push(position, *frames, high_watermark=4)
+    await leader.reported(5)
+    reading = Reading(follower, metadata.image.topic_ids["logs"])
+    await reading.at(0)
+    pushed = await reading.pushed()
+    assert [batch.base_offset for batch in pushed.batches] == [0]
+    assert (pushed.last_stable_offset, pushed.high_watermark) == (1, 4)
+
+    await leader.push(position, leader_frame(b"next", base_offset=5), high_watermark=5)
+    while not (batches := (await reading.pushed()).batches):
+        pass
+    assert [(one.base_offset, one.record_count) for one in batches] == [(1, 0), (3, 1), (4, 0)]
+    assert (batches[0].attributes, batches[0].last_offset_delta) == (ATTRIBUTE_CONTROL, 1)
+    reading.end()
