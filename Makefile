@@ -267,7 +267,7 @@ damage: setup ## Corrupt one broker's log files, and check that it repairs them:
 	@$(BIN)/python -m tools.campaigns.damage
 
 .PHONY: faults
-faults: setup ## Inject faults of every class into a real cluster, and check the results: MINUTES SEED FAULTS RATE EDN FOLDER
+faults: setup ## Inject faults of every class into a real cluster, and check the results: MINUTES SEED FAULTS RATE TRANSACTIONS EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
 .PHONY: fuzz

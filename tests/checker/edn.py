@@ -8,7 +8,8 @@ the last process reads everything is up to the history.
 Records that one call of a producer handed over are one operation, so that whoever judges sees their
 order. Where they did not all end well, each is an operation of its own: the form knows one outcome.
 
-A transaction is one ``:txn`` operation: a poll if it consumed records, and then its sends.
+A transaction is one ``:txn`` operation: a poll if it consumed records, and then its sends to the
+included keys.
 """
 
 from collections import defaultdict
@@ -79,8 +80,7 @@ class _Export:
             if not other[3] or any(map(self._includes, other[3])):
                 yield other[0], 3, None, other
         for one in self._history.transactions:
-            keys = [*one.reads, *(send.key for send in one.sends)]
-            if keys and all(map(self._includes, keys)):
+            if self._sends_of(one):
                 yield one.invoked_line, 4, one.invoked_at, one
                 if one.outcome is Outcome.OPEN:
                     yield 1 << 62, 5, None, one
@@ -147,8 +147,11 @@ class _Export:
         self._of_call[id(one)] = process
         return _line(process, time, "invoke", "txn", self._requested(one))
 
+    def _sends_of(self, one: Transaction) -> list[Send]:
+        return [send for send in one.sends if self._includes(send.key)]
+
     def _requested(self, one: Transaction) -> str:
-        return _vector(["[:poll]"] * bool(one.reads) + self._sent(one.sends))
+        return _vector(["[:poll]"] * bool(one.reads) + self._sent(self._sends_of(one)))
 
     def _transaction_ends(self, one: Transaction, time: int) -> str:
         process = self._of_call[id(one)]
@@ -157,7 +160,7 @@ class _Export:
         value = self._requested(one)
         if one.outcome is Outcome.OK:
             polled = [self._polled(one.reads)] if one.reads else []
-            value = _vector(polled + self._written(one.sends))
+            value = _vector(polled + self._written(self._sends_of(one)))
         return _line(process, time, _TYPES[one.outcome], "txn", value)
 
     def _poll(self, poll: Poll, time: int) -> Iterator[str]:

@@ -90,8 +90,10 @@ class _Judge:
         yield from judge_commits(self._history, self._versions)
         yield from self._owners()
         yield from self._lags()
-        read_all = self._expectations.read_all
-        yield from judge_transactions(self._history, self._versions, read_all=read_all)
+        read_all, excused = self._expectations.read_all, self._expectations.excused
+        yield from judge_transactions(
+            self._history, self._versions, read_all=read_all, excused=excused
+        )
 
     def _inconsistent(self, key: Key, versions: Versions) -> Iterator[Anomaly]:
         for offset, values in versions.values.items():

@@ -8,16 +8,21 @@ commit may go either way, but only as a whole.
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 
-from tests.checker.history import History, Key, Outcome, Transaction
+from tests.checker.history import History, Key, Outcome, Send, Transaction
 from tests.checker.versions import Anomaly, Versions
 
 
 def judge_transactions(
-    history: History, versions: Mapping[Key, Versions], *, read_all: bool
+    history: History,
+    versions: Mapping[Key, Versions],
+    *,
+    read_all: bool,
+    excused: Callable[[Send], bool],
 ) -> Iterator[Anomaly]:
-    """Yield the anomalies. ``read_all`` is true if every partition was finally read to its end."""
+    """Yield the anomalies. ``read_all`` is true if every partition was finally read to its end.
+    ``excused`` is true for a send that its durability allowed to be lost."""
     effective = [
         one
         for one in history.transactions
@@ -28,7 +33,7 @@ def judge_transactions(
     yield from _fenced_commits(history, effective)
     yield from _hanging(history)
     if read_all:
-        yield from _fractured(effective, versions)
+        yield from _fractured(effective, versions, excused)
         yield from _processing(history, effective, versions)
 
 
@@ -72,12 +77,15 @@ def _hanging(history: History) -> Iterator[Anomaly]:
 
 
 def _fractured(
-    effective: Sequence[Transaction], versions: Mapping[Key, Versions]
+    effective: Sequence[Transaction],
+    versions: Mapping[Key, Versions],
+    excused: Callable[[Send], bool],
 ) -> Iterator[Anomaly]:
     """Either all records of a transaction are read, or none."""
     for one in effective:
-        missing = [send for send in one.sends if send.value not in versions[send.key].read]
-        if 0 < len(missing) < len(one.sends):
+        unread = [send for send in one.sends if send.value not in versions[send.key].read]
+        missing = [send for send in unread if not excused(send)]
+        if missing and len(unread) < len(one.sends):
             text = f"{one} was read, except for {len(missing)} of its {len(one.sends)} records"
             yield Anomaly("fractured-transaction", missing[0].key, text, missing[0].value)
 

@@ -48,6 +48,8 @@ def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path
     assert result["replica_bytes_compared"] > 100_000
     assert result["realtime_lag_ms"]["max"] > 0
     assert result["realtime_lag_ms"]["at_end"] == 0
+    assert result["transactions"]["processed_records"] > 0
+    assert ":type :ok :f :txn :value [[:poll {" in history.read_text()
     assert complaints(history.read_text().splitlines()) == []
 
 
@@ -57,7 +59,12 @@ def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path
 def test_what_was_tampered_with_is_found(tmp_path: Path, kind: str, found: set[str]) -> None:
     history = tmp_path / "history.edn"
     code, result, story = run(
-        tmp_path, MINUTES="0.15", FAULTS="F6", FAULTS_TAMPER=kind, EDN=str(history)
+        tmp_path,
+        MINUTES="0.15",
+        FAULTS="F6",
+        TRANSACTIONS="0",
+        FAULTS_TAMPER=kind,
+        EDN=str(history),
     )
     assert code == 1, story
     assert found <= result["anomalies"].keys()

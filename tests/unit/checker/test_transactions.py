@@ -179,3 +179,20 @@ def test_a_transaction_is_exported_as_one_operation():
     ]
     without_poll = [line.replace("[:poll {0 [[0 0]]}] [", "[") for line in lines]
     assert any("ended as" in one for one in complaints(without_poll))
+
+
+def test_a_transaction_may_lose_only_the_records_whose_durability_allows_it():
+    history = History()
+    transact(history, COMMITTED, A, B, (OUT, 0, "out"))
+    read(history, A)
+    assert names(history, excused=lambda send: send.key != K) == set()
+    assert "fractured-transaction" in names(history, excused=lambda send: send.key == L)
+
+
+def test_an_exported_transaction_has_only_its_sends_to_the_included_keys():
+    history = History()
+    transact(history, COMMITTED, A, B)
+    read(history, A, B)
+    lines = list(export(history, lambda key: key == L))
+    assert complaints(lines) == []
+    assert lines[0].endswith(":f :txn :value [[:send 0 0]]}")

@@ -2,7 +2,10 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.checker.history import Outcome
+from tests.checker.judge import judge
 from tools.campaigns.faults.notes import Reading, read_notes
 
 K = ("t", 0)
@@ -97,3 +100,43 @@ def test_a_topic_is_not_looked_at_from_its_cut_on(tmp_path: Path) -> None:
     assert send.outcome is Outcome.OPEN
     assert reading.history.polls == []
     assert reading.errors == {"LATE": 1}
+
+
+@pytest.mark.parametrize(
+    ("ending", "outcome", "found"),
+    [
+        ("C 6\nE 7 ok\n", Outcome.OK, set()),
+        ("C 6\nE 7 info TIMED_OUT\n", Outcome.INFO, set()),
+        ("C 6\n", Outcome.OPEN, set()),
+        ("E 7 fail ABORTED\n", Outcome.FAIL, {"G1a"}),
+        ("", Outcome.FAIL, {"G1a"}),
+    ],
+)
+def test_a_transaction_may_be_read_only_if_its_commit_began(
+    tmp_path: Path, ending: str, outcome: Outcome, found: set[str]
+) -> None:
+    writer = f"I 2 1 id\nB 3\nS 4 t 0 0\nA 5 0 7\n{ending}"
+    history = history_of(tmp_path, writer=writer, reader="p 9 t 0 7=writer.1.1.i:0\n").history
+    assert [(one.outcome, one.offset) for one in history.sends] == [(outcome, 7)]
+    assert {one.name for one in judge(history)} == found
+
+
+@pytest.mark.parametrize(
+    ("final", "found"),
+    [
+        ("H 10 out 0 2 2\nO 11 t 0 g 1\n", set()),
+        ("H 10 out 0 2 3\nO 11 t 0 g 1\n", {"hanging-transaction"}),
+        ("H 10 out 0 2 2\nO 11 t 0 g 0\n", {"output-without-offset"}),
+    ],
+)
+def test_the_final_state_is_checked_against_the_transactions(
+    tmp_path: Path, final: str, found: set[str]
+) -> None:
+    reading = history_of(
+        tmp_path,
+        writer="s 1 t 0 0 1\na 2 0 0 REPLICATED_DISK\n",
+        processor="g 3 g\nB 4 t/0/0=writer.1.1.i:0\nS 5 out 0 0\nC 6\nE 7 ok\n",
+        reader="p 8 out 0 0=processor.1.1.i:0\n",
+        operator=final,
+    )
+    assert {one.name for one in judge(reading.history)} == found

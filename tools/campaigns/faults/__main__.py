@@ -6,14 +6,15 @@ Variables:
 - MINUTES and SEED: the duration, and the seed of the schedule.
 - FAULTS: the fault classes, such as ``F1,F4``. The default is all that work on this machine.
 - RATE: records per second for each writer.
-- EDN: a file that receives the history of the topic with the strongest guarantees, in the format of
-  ``jepsen.tests.kafka``.
+- TRANSACTIONS: ``0`` leaves out the clients that use transactions.
+- EDN: a file that receives the history of the topics with the strongest guarantees, in the format
+  of ``jepsen.tests.kafka``.
 - FOLDER: where to keep all files. By default, they are kept only if the run fails.
 - FAULTS_TAMPER: ``lost`` or ``duplicated`` falsifies the records read, so the run must fail.
 
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
-and fails, if it injected no fault or if less than a tenth of the offered records were
-acknowledged.
+and fails, if it injected no fault, if less than a tenth of the offered records were acknowledged,
+or if its processors committed no output.
 """
 
 import os
@@ -64,6 +65,7 @@ def main() -> int:
         skipped=frozenset(skipped),
         rate=integer("RATE", 160),
         disks=disks,
+        transactions=os.environ.get("TRANSACTIONS") != "0",
         tamper=os.environ.get("FAULTS_TAMPER", ""),
         edn=Path(edn) if edn else None,
     )
@@ -87,6 +89,8 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
     offered = plan.rate * _WRITERS
     injected = sum(campaign.injected.values())
     void = void_reasons(verdict.acknowledged, verdict.seconds, offered, injected)
+    if plan.transactions and not verdict.transactions["processed_records"]:
+        void.append("no record was processed in a transaction")
     verdict.problems += [f"void: {reason}" for reason in void]
     killed = verdict.gaps.pop("killed", Gaps())
     return {
@@ -94,6 +98,7 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "checked": verdict.checked,
         "unknown": verdict.unknown,
         "failed": verdict.failed,
+        "transactions": dict(sorted(verdict.transactions.items())),
         "lost": verdict.lost,
         "lost_places": dict(verdict.lost_places),
         "duplicated": verdict.anomalies["duplicate"],

@@ -1,4 +1,4 @@
-"""A client process of the fault campaign: a writer, a reader or a group member.
+"""A client process of the fault campaign.
 
     python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
 
@@ -9,13 +9,19 @@ Roles:
 - ``reader`` reads all partitions of the topics until it is asked to stop and has caught up.
 - ``final`` reads all partitions up to the end offsets at its start, and then exits.
 - ``member`` consumes as a member of a group.
+- ``transactor`` commits and aborts transactions. Its options are ``id``, ``timeout`` (the
+  transaction timeout in milliseconds) and ``page_cache``, a topic whose last partition it
+  also uses.
+- ``processor`` consumes, transforms and produces in transactions. Its options are ``id``,
+  ``timeout``, ``group`` and ``output``.
+
+All consumers use the isolation level read_committed.
 
 SIGTERM stops a client gracefully, and SIGUSR1 makes a member leave and rejoin its group. The option
 ``properties`` names a file with additional client properties.
 """
 
 import contextlib
-import signal
 import sys
 import time
 from pathlib import Path
@@ -30,8 +36,9 @@ from millstream import (
     RebalanceListener,
     TopicPartition,
 )
-from millstream_server.cli.invocation.properties import read_properties_file
 from tools.campaigns.faults.notes import IDEMPOTENT, PLAIN, Notes
+from tools.campaigns.faults.role import Client
+from tools.campaigns.faults.transactional_clients import Processor, Transactor
 
 _TICK_S = 0.025
 _OUTSTANDING_MAX = 2_000
@@ -43,48 +50,6 @@ _FINAL_S = 300.0
 # How long a reader that was told to stop may take to catch up.
 _DRAIN_S = 30.0
 _DRAIN_LOOKUP_MS = 5_000
-
-
-class Flags:
-    """The flags that signal handlers set."""
-
-    def __init__(self) -> None:
-        self.stopping = False
-        self.rejoining = False
-        signal.signal(signal.SIGTERM, self._stop)
-        signal.signal(signal.SIGUSR1, self._rejoin)
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-
-    def _stop(self, *_: object) -> None:
-        self.stopping = True
-
-    def _rejoin(self, *_: object) -> None:
-        self.rejoining = True
-
-
-class Client:
-    """The base class of all roles."""
-
-    def __init__(self, folder: Path, name: str, servers: str, options: dict[str, str]) -> None:
-        self.flags = Flags()
-        self.folder = folder
-        self.name = name
-        self.options = options
-        self.connection: dict[str, Any] = {"bootstrap_servers": servers}
-        if "properties" in options:
-            properties = read_properties_file(options["properties"])
-            self.connection |= {key.replace(".", "_"): text for key, text in properties.items()}
-        self.partitions = [
-            TopicPartition(topic, number)
-            for topic, count in (one.split("/") for one in options["topics"].split(","))
-            for number in range(int(count))
-        ]
-        self.incarnation = 0
-
-    def open_notes(self, mark: str) -> Notes:
-        """Open a new notes file for the next incarnation of this client."""
-        self.incarnation += 1
-        return Notes(self.folder / f"{self.name}.{self.incarnation}.{mark}.notes")
 
 
 class Writer(Client):
@@ -212,7 +177,7 @@ class Reader(Client):
             while not self._is_over:
                 _take_records(consumer, notes, positions)
                 notes.flush()
-                self._caught_up = all(positions[place] >= end for place, end in ends.items())
+                self._caught_up = _has_reached(consumer, ends)
 
     def _note_ends(self, consumer: Consumer, notes: Notes) -> None:
         begun_ns = time.monotonic_ns()
@@ -241,7 +206,7 @@ class FinalReader(Client):
                 notes.note("e", begun_ns, place.topic, place.partition, offset)
             consumer.assign(self.partitions)
             consumer.seek_to_beginning()
-            while any(positions[place] < ends[place] for place in self.partitions):
+            while not _has_reached(consumer, ends):
                 if time.monotonic() > deadline_s:
                     raise TimeoutError(
                         f"timed out at positions {positions}; the end offsets are {ends}"
@@ -322,6 +287,11 @@ def _note_positions(notes: Notes, positions: dict[TopicPartition, int]) -> None:
     notes.note("n", *(f"{one.topic}/{one.partition}={at}" for one, at in positions.items()))
 
 
+def _has_reached(consumer: Consumer, ends: dict[TopicPartition, int]) -> bool:
+    # The last record does not show this, because markers and aborted records may follow it.
+    return all(consumer.position(place) >= end for place, end in ends.items())
+
+
 def _take_records(consumer: Consumer, notes: Notes, positions: dict[TopicPartition, int]) -> None:
     for place, records in consumer.getmany(timeout_ms=_POLL_MS).items():
         _note_records(notes, place, records)
@@ -348,11 +318,13 @@ def _commit(consumer: Consumer, notes: Notes, given: dict[TopicPartition, int]) 
         notes.note("c", begun_ns, place.topic, place.partition, offset)
 
 
-_ROLES: dict[str, type[Writer | Reader | FinalReader | Member]] = {
+_ROLES: dict[str, type[Writer | Reader | FinalReader | Member | Transactor | Processor]] = {
     "writer": Writer,
     "reader": Reader,
     "final": FinalReader,
     "member": Member,
+    "transactor": Transactor,
+    "processor": Processor,
 }
 
 

@@ -15,8 +15,9 @@ from millstream import (
 )
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.notes import PLAIN, Notes
-from tools.campaigns.faults.world import FSYNC, GROUP, REPLICAS, World
+from tools.campaigns.faults.world import REPLICAS, World
 
+_PRODUCING = ("writer", "transactor", "processor")
 _STORM_S = 1.0
 _RECREATED_RECORDS = 40
 _PATIENCE_MS = 20_000
@@ -158,8 +159,8 @@ class Clients(Fault):
             self.world.counts["storms"] += 1
             self._until_s = time.monotonic() + 10
             return "members leave and join every second", 0.0
-        role = self.random.choice(("writer", "member")) if kind == "crash" else "writer"
-        names = [name for name in fleet.names(role) if name not in self.world.held]
+        roles = (*_PRODUCING, "member") if kind == "crash" else _PRODUCING
+        names = [name for name in fleet.names(*roles) if name not in self.world.held]
         if not names:
             raise NotPossibleNow("no client is free")
         self._name = self.random.choice(names)
@@ -182,7 +183,7 @@ class Clients(Fault):
                 return False
             return True
         if self._kind == "crash":
-            fleet.restart(self._name)
+            fleet.replace(self._name)  # It already runs if its topic was replaced meanwhile.
         else:
             fleet.signal(self._name, signal.SIGCONT)
         self.world.release(self._name)
@@ -203,12 +204,12 @@ def complete_replicas(world: World) -> None:
             admin.alter_partition_reassignments(short)
 
 
-def group_lag(world: World) -> dict[str, int]:
+def group_lag(world: World, group: str, topic: str) -> dict[str, int]:
     """Return the group's lag for each partition that has any. Raises MillstreamError."""
-    places = [TopicPartition(FSYNC, number) for number in range(world.topics[FSYNC])]
+    places = [TopicPartition(topic, number) for number in range(world.topics[topic])]
     with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
         ends = admin.list_offsets(dict.fromkeys(places, OffsetSpec.latest()))
-        committed = admin.list_group_offsets(GROUP)
+        committed = admin.list_group_offsets(group)
     done = {place: position.offset for place, position in committed.items()}
     lag = {place: (end.offset or 0) - done.get(place, 0) for place, end in ends.items()}
     return {f"{one.topic}/{one.partition}": count for one, count in lag.items() if count > 0}

@@ -18,17 +18,28 @@ that did not really hold::
     c TIME BEGUN TOPIC PARTITION OFFSET  committed an offset (BEGUN: when the call began)
     e TIME BEGUN TOPIC PARTITION OFFSET  received an end offset
     x TIME CODE                          a call other than a send failed
+
+Capital letters describe transactions. A client has one transaction at a time::
+
+    I TIME BEGUN ID                      initialized its transactional id
+    B TIME TOPIC/PARTITION/OFFSET=VALUE… began a transaction, which has consumed these records
+    S TIME TOPIC PARTITION NUMBER        sends a record in the transaction
+    A TIME NUMBER OFFSET                 the record was acknowledged
+    C TIME                               is about to commit
+    E TIME OUTCOME [CODE]                the transaction has ended: ok, fail or info (indeterminate)
+    H TIME TOPIC PARTITION STABLE HIGH   the final last stable offset and high watermark
+    O TIME TOPIC PARTITION GROUP OFFSET  the final offset of a group that commits in transactions
 """
 
 import os
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from tests.checker.history import History, Send
+from tests.checker.history import History, Outcome, Read, Send, Transaction
 from tests.checker.history import Key as CheckedKey
 
 Key = tuple[str, int]
@@ -95,7 +106,7 @@ def _events(paths: Iterable[Path]) -> Iterator[tuple[int, str, str, Any]]:
                 if not line.endswith("\n"):  # The process was killed in the middle of this line.
                     continue
                 letter, at_ns, *words = line.split()
-                if letter in ("c", "e"):
+                if letter in ("c", "e", "I"):
                     begun = _Begun()
                     yield int(words[0]), "begin", client, begun
                     yield int(at_ns), letter, client, (begun, words[1:])
@@ -106,6 +117,58 @@ def _events(paths: Iterable[Path]) -> Iterator[tuple[int, str, str, Any]]:
 @dataclass(slots=True)
 class _Begun:
     line: int = 0
+
+
+class _Transactions:
+    """Puts the events of transactions into a history."""
+
+    def __init__(self, history: History, is_cut: Callable[[str, float], bool]) -> None:
+        self._history = history
+        self._is_cut = is_cut
+        self._open: dict[str, Transaction] = {}
+        self._sends: dict[tuple[str, str], Send] = {}
+        self._last_s = 0.0
+
+    def take(self, at_s: float, letter: str, client: str, words: Any) -> None:
+        """Add one event to the history."""
+        history, self._last_s = self._history, at_s
+        if letter == "I":
+            begun, (transactional_id,) = words
+            history.initialize(client, transactional_id, begun.line)
+        elif letter == "B":
+            self._open[client] = history.begin_transaction(client, at_s, _reads(words))
+        elif letter == "S":
+            topic, partition, number = words
+            if not self._is_cut(topic, at_s):
+                self._sends[client, number] = history.send_in(
+                    self._open[client], (topic, int(partition)), f"{client}:{number}", at_s
+                )
+        elif letter == "A":
+            if (send := self._sends.pop((client, words[0]), None)) is not None:
+                send.offset = int(words[1])
+        elif letter == "C":
+            history.begin_commit(self._open[client])
+        elif letter == "E":
+            history.end_transaction(self._open.pop(client), Outcome(words[0]), at_s, *words[1:])
+        elif letter == "H":
+            history.final_ends[words[0], int(words[1])] = int(words[2]), int(words[3])
+        else:
+            history.final_offsets[words[2], (words[0], int(words[1]))] = int(words[3])
+
+    def close(self) -> None:
+        """Fail the transactions of clients that were killed before they began to commit."""
+        for one in self._open.values():
+            if one.commit_line is None:
+                self._history.end_transaction(one, Outcome.FAIL, self._last_s, "KILLED")
+
+
+def _reads(words: list[str]) -> dict[CheckedKey, list[Read]]:
+    reads: dict[CheckedKey, list[Read]] = {}
+    for word in words:
+        place, value = word.split("=", 1)
+        topic, partition, offset = place.split("/")
+        reads.setdefault((topic, int(partition)), []).append((int(offset), value))
+    return reads
 
 
 class _Merging:
@@ -119,11 +182,14 @@ class _Merging:
         # By client and partition: the history lines at which the client's ownership began, and at
         # which it last received records.
         self._owned: dict[tuple[str, Key], list[int]] = {}
+        self._transactions = _Transactions(reading.history, self._is_cut)
 
     def take(self, at_ns: int, letter: str, client: str, words: Any) -> None:
         """Add one event to the history."""
         at_s = at_ns / 1e9
-        if letter == "s":
+        if letter.isupper():
+            self._transactions.take(at_s, letter, client, words)
+        elif letter == "s":
             self._send(at_s, client, words)
         elif letter in ("a", "f", "i"):
             self._settle(at_s, letter, client, words)
@@ -146,6 +212,7 @@ class _Merging:
 
     def close(self) -> None:
         """End each remaining ownership at the last records that the owner received."""
+        self._transactions.close()
         for (client, key), (begin, last) in self._owned.items():
             if last:
                 self._history.owns(client, key, begin, last)

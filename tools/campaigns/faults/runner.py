@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -13,15 +14,17 @@ from tools.campaigns.faults.catalogue import CLASSES
 from tools.campaigns.faults.client_faults import complete_replicas, group_lag
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.schedule import Planned, draw
+from tools.campaigns.faults.transaction_ends import note_final_state, unstable_offsets
 from tools.campaigns.faults.verdict import Verdict, reach_verdict
-from tools.campaigns.faults.world import World
+from tools.campaigns.faults.world import FSYNC, GROUP, INPUT, PROCESSORS, World
 
 _TICK_S = 0.05
 _ACTIVE_MAX = 3
 # How long the remaining faults may take to heal at the end of the run.
 _HEAL_S = 120.0
 _FINAL_S = 330.0
-_GROUP_S = 60.0
+# How long a healed cluster may make no progress. It is well above every transaction timeout.
+_STALLED_S = 180.0
 _PROGRESS_S = 30.0
 
 
@@ -37,6 +40,7 @@ class Plan:
     skipped: frozenset[str]
     rate: int
     disks: bool
+    transactions: bool
     # How to falsify the history before it is checked, to prove that the checker finds anomalies.
     tamper: str = ""
     edn: Path | None = None
@@ -65,7 +69,7 @@ class Campaign:
 
     def __post_init__(self) -> None:
         plan = self.plan
-        self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks)
+        self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks, plan.transactions)
 
     def run(self) -> Verdict:
         """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
@@ -166,7 +170,10 @@ class Campaign:
         problems = []
         # A writer waits for all outstanding responses, up to its delivery timeout.
         stuck = fleet.end("writer", 150)
-        problems += self._wait_for_group()
+        if self.plan.transactions:
+            problems += self._end_transactions()
+        lag = partial(group_lag, self.world, GROUP, FSYNC)
+        problems += _wait_for_none("the lag of the group", lag)
         stuck += fleet.end("member") + fleet.end("reader")
         problems += [f"{name} did not exit and had to be killed" for name in stuck]
         fleet.start("final-1", "final", topics=self.world.topic_list)
@@ -177,17 +184,37 @@ class Campaign:
             fleet.kill("final-1")
         return problems
 
-    def _wait_for_group(self) -> list[str]:
-        """Wait for the group to catch up now that the writers have stopped, and return any
-        problem."""
-        deadline_s = time.monotonic() + _GROUP_S
-        while True:
-            try:
-                behind = group_lag(self.world)
-            except MillstreamError as error:
-                behind = {error.code: 0}
-            if not behind:
+    def _end_transactions(self) -> list[str]:
+        """Let the processors finish their input, and wait until no transaction is open."""
+        world = self.world
+        unstable = partial(unstable_offsets, world)
+        stuck = world.fleet.end("transactor", _STALLED_S)
+        problems = _wait_for_none("open transactions", unstable)
+        lag = partial(group_lag, world, PROCESSORS, INPUT)
+        problems += _wait_for_none("the lag of the processors", lag)
+        stuck += world.fleet.end("processor", _STALLED_S)
+        problems += _wait_for_none("open transactions", unstable)
+        try:
+            note_final_state(world)
+        except MillstreamError as error:
+            problems.append(f"could not read the final state of transactions: {error}")
+        return problems + [f"{name} did not exit and had to be killed" for name in stuck]
+
+
+def _wait_for_none(what: str, measure: Callable[[], dict[str, int]]) -> list[str]:
+    """Wait until ``measure`` returns no partitions. Return a problem if their sum stops falling, so
+    that a slow machine may take as long as it needs."""
+    lowest, fell_s = float("inf"), time.monotonic()
+    while True:
+        try:
+            left = measure()
+        except MillstreamError as error:
+            left = {error.code: 0}
+        else:
+            if not left:
                 return []
-            if time.monotonic() > deadline_s:
-                return [f"the group did not catch up within {_GROUP_S:g} s: {behind}"]
-            time.sleep(0.25)
+            if sum(left.values()) < lowest:
+                lowest, fell_s = sum(left.values()), time.monotonic()
+        if time.monotonic() - fell_s > _STALLED_S:
+            return [f"{what} did not decrease for {_STALLED_S:g} s: {left}"]
+        time.sleep(0.25)

@@ -14,7 +14,7 @@ from tests.checker.lag import Lag, realtime_lags
 from tests.checker.versions import Anomaly
 from tools.campaigns.faults.notes import Key, read_notes
 from tools.campaigns.faults.replicas import compare
-from tools.campaigns.faults.world import FSYNC, LEADER_ONLY, LeaderLoss, World
+from tools.campaigns.faults.world import FSYNC, FSYNC_TOPICS, LEADER_ONLY, LeaderLoss, World
 
 if TYPE_CHECKING:
     from tools.campaigns.faults.runner import Campaign
@@ -30,6 +30,12 @@ _REORDERED = (
     "nonmonotonic-poll",
     "int-nonmonotonic-poll",
 )
+_ENDINGS = {
+    Outcome.OK: "committed",
+    Outcome.FAIL: "aborted",
+    Outcome.INFO: "unknown",
+    Outcome.OPEN: "unknown",
+}
 _SHOWN = 20
 # The minimum share of the offered records that must be acknowledged over the whole run.
 _HELD_MIN = 0.1
@@ -44,6 +50,8 @@ class Verdict:
     checked: int = 0
     unknown: int = 0
     failed: int = 0
+    # By outcome. The figures above do not include their records.
+    transactions: Counter[str] = field(default_factory=Counter)
     anomalies: Counter[str] = field(default_factory=Counter)
     shown: list[str] = field(default_factory=list)
     # Reasons besides anomalies for which the run failed.
@@ -78,9 +86,9 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
         tamper(reading.history, plan.tamper)
     if plan.edn is not None:
         with open(plan.edn, "w", encoding="ascii") as file:
-            # Export only the fsync topic. An external checker would report the losses that weaker
+            # Export only the fsync topics. An external checker would report the losses that weaker
             # guarantees allow.
-            lines = export(reading.history, lambda key: key[0] == FSYNC)  # type: ignore[index]
+            lines = export(reading.history, lambda key: key[0] in FSYNC_TOPICS)  # type: ignore[index]
             file.writelines(f"{line}\n" for line in lines)
     verdict = Verdict(seconds, errors=reading.errors)
     _count(verdict, reading.history)
@@ -99,11 +107,16 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
 
 
 def _count(verdict: Verdict, history: History) -> None:
-    outcomes = Counter(send.outcome for send in history.sends)
+    verdict.transactions.update(_ENDINGS[one.outcome] for one in history.transactions if one.sends)
+    verdict.transactions["processed_records"] = sum(
+        len(one.sends) for one in history.transactions if one.reads and one.outcome is Outcome.OK
+    )
+    sends = [send for send in history.sends if not send.transactional]
+    outcomes = Counter(send.outcome for send in sends)
     verdict.acknowledged = outcomes[Outcome.OK]
     verdict.checked = sum(
         send.outcome is Outcome.OK and send.key[0] != LEADER_ONLY  # type: ignore[index]
-        for send in history.sends
+        for send in sends
     )
     verdict.unknown = outcomes[Outcome.INFO] + outcomes[Outcome.OPEN]
     verdict.failed = outcomes[Outcome.FAIL]
@@ -118,12 +131,15 @@ class _Excuse:
 
     def __init__(self, world: World) -> None:
         self._kept = world.ids.keys() | world.recreations_read
+        self._retired = world.retired
         self._begins, self._ends = _merged(world.disturbed)
 
     def __call__(self, send: Send) -> bool:
         topic = send.key[0]  # type: ignore[index]
         if topic == LEADER_ONLY:
             return self._disturbed(send.completed_at)
+        if send.transactional and topic in self._retired:
+            return True  # The rest of its transaction must survive.
         # A topic that was deleted before it was read to the end.
         return topic not in self._kept
 
@@ -163,8 +179,8 @@ def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
     folders = world.data_folders()
     for topic, count in world.topics.items():
         for number in range(count):
-            # Only the fsync topic guarantees that every acknowledged record survives.
-            end = ends[topic, number] if topic == FSYNC else 0
+            # Only the fsync topics guarantee that every acknowledged record survives.
+            end = ends[topic, number] if topic in FSYNC_TOPICS else 0
             compared, problems = compare(folders, world.ids[topic], number, end)
             verdict.bytes_compared += compared
             for text in problems:
@@ -178,7 +194,7 @@ def _measure_gaps(verdict: Verdict, world: World, history: History) -> None:
     by_key: dict[Key, list[tuple[float, float]]] = defaultdict(list)
     completed: Counter[int] = Counter()
     for send in history.sends:
-        if send.outcome is Outcome.OK:
+        if send.outcome is Outcome.OK and not send.transactional:
             by_key[send.key].append(  # type: ignore[index]
                 (send.invoked_at, send.completed_at)
             )

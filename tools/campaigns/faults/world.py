@@ -27,9 +27,14 @@ from tools.campaigns.faults.proxied import ProxiedCluster
 
 # One topic for each durability guarantee. The page-cache topic is replaced during a run.
 FSYNC, PAGE_CACHE, LEADER_ONLY = "facts", "notes", "hints"
-_PARTITIONS = {FSYNC: 4, PAGE_CACHE: 2, LEADER_ONLY: 2}
-_PAGE_CACHE_WRITER, _READER = "writer-3", "reader-1"
-GROUP = "readers"
+# Transactors write to the input topic, and processors transform it into the output topic.
+INPUT, OUTPUT = "orders", "invoices"
+FSYNC_TOPICS = (FSYNC, INPUT, OUTPUT)
+# The last partition of the page-cache topic is reserved for transactions. In the others, an
+# acknowledged record must be readable at once, which an open transaction would prevent.
+_PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
+_PAGE_CACHE_WRITER, _PAGE_CACHE_TRANSACTOR, _READER = "writer-3", "transactor-2", "reader-1"
+GROUP, PROCESSORS = "readers", "processors"
 REPLICAS = 3
 _DISK_MEGABYTES = 1024
 _CLEAR = LinkRule()
@@ -61,6 +66,7 @@ class World:
     random: Random
     rate: int
     disks_allowed: bool
+    transactions: bool
     disks: dict[str, Disk] = field(default_factory=dict)
     # For each held process, the fault that holds it.
     held: dict[str, str] = field(default_factory=dict)
@@ -124,6 +130,8 @@ class World:
         self.proxied.__enter__()
         for topic in (FSYNC, self.page_cache, LEADER_ONLY):
             self._create(topic)
+        if self.transactions:
+            self._start_transactions()
         start = self.fleet.start
         rate = str(self.rate)
         for number, (topic, acks, patience) in enumerate(
@@ -135,17 +143,38 @@ class World:
             ],
             1,
         ):
-            options = {"topics": f"{topic}/{self.topics[topic]}", "acks": acks}
+            options = {"topics": self._written(topic), "acks": acks}
             start(f"writer-{number}", "writer", **options, patience=str(patience), rate=rate)
         start(_READER, "reader", topics=self.topic_list)
         for number in (1, 2):
-            start(f"member-{number}", "member", topics=f"{FSYNC}/{self.topics[FSYNC]}", group=GROUP)
+            start(f"member-{number}", "member", topics=self._whole(FSYNC), group=GROUP)
         self.fleet.wait_noted("writer")
+        self.fleet.wait_noted("transactor")
+
+    def _start_transactions(self) -> None:
+        for topic in (INPUT, OUTPUT):
+            self._create(topic)
+        # Some pauses of a client outlast the shorter timeout, and none outlasts the longer one.
+        for number, timeout_ms in ((1, 60_000), (2, 15_000)):
+            shared = {"topics": self._whole(INPUT), "timeout": str(timeout_ms)}
+            name = f"transactor-{number}"
+            extra = {"page_cache": self._whole(self.page_cache)}
+            extra = extra if name == _PAGE_CACHE_TRANSACTOR else {}
+            self.fleet.start(name, "transactor", id=name, **shared, **extra)
+            name, output = f"processor-{number}", self._whole(OUTPUT)
+            self.fleet.start(name, "processor", id=name, group=PROCESSORS, output=output, **shared)
+
+    def _whole(self, topic: str) -> str:
+        return f"{topic}/{self.topics[topic]}"
+
+    def _written(self, topic: str) -> str:
+        """Return the partitions of a topic that a writer without transactions uses."""
+        return f"{topic}/{self.topics[topic] - topic.startswith(PAGE_CACHE)}"
 
     @property
     def topic_list(self) -> str:
         """The topics in use, in the format of the clients' ``topics`` option."""
-        return ",".join(f"{topic}/{count}" for topic, count in self.topics.items())
+        return ",".join(map(self._whole, list(self.topics)))
 
     def _create(self, topic: str) -> None:
         configs = {"flush.mode": "page_cache"} if topic.startswith(PAGE_CACHE) else {}
@@ -181,8 +210,9 @@ class World:
         self._replacing = None
         del self.topics[self.page_cache]
         self.page_cache = f"{PAGE_CACHE}-{len(self.retired) + 1}"
-        topics = f"{self.page_cache}/{self.topics[self.page_cache]}"
-        self.fleet.replace(_PAGE_CACHE_WRITER, topics=topics)
+        self.fleet.replace(_PAGE_CACHE_WRITER, topics=self._written(self.page_cache))
+        if self.transactions:
+            self.fleet.replace(_PAGE_CACHE_TRANSACTOR, page_cache=self._whole(self.page_cache))
         self.fleet.replace(_READER, topics=self.topic_list)
         return True
 
@@ -328,7 +358,7 @@ class World:
     def tend(self) -> None:
         """Restart and count the processes that exited unexpectedly, as a supervisor would."""
         self.replaced_page_cache()
-        for name in self.fleet.names("writer", "reader", "member"):
+        for name in self.fleet.names("writer", "reader", "member", "transactor", "processor"):
             if name not in self.held and not self.fleet.is_running(name):
                 self.crashed_clients.append(self.fleet.obituary(name))
                 self.fleet.restart(name)
