@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable
+from contextlib import suppress
 from typing import Any
 
 from millstream._client import methods
@@ -10,11 +11,13 @@ from millstream._client.config import ClientConfig
 from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream.v1 import transaction_service_pb2 as transaction
 from tests.simulation.world.clients import client_process, opener
 from tests.simulation.world.plan import Fault, TopicPlan
 from tests.simulation.world.world import World
 
 _RETRY_S = 0.25
+_HANGING_S = 1.0
 # The errors that a retried write would get if its request id were not recognized as a duplicate.
 _EXECUTED_TWICE = frozenset({"TOPIC_ALREADY_EXISTS", "UNKNOWN_TOPIC"})
 
@@ -28,6 +31,8 @@ class Operator:
         self.made: set[str] = set()
         # The offsets below which the operator has requested deletion, by topic and partition.
         self.deleted_below: dict[tuple[str, int], int] = {}
+        # The partitions in which the operator has aborted a hanging transaction.
+        self.had_hanging: set[tuple[str, int]] = set()
         self._churned = 0
         self._client = AsyncClient(
             ClientConfig.resolve(
@@ -187,6 +192,33 @@ class Operator:
         request.deletions.add(topic=topic, partition=partition, before_offset=before)
         if await self._try(self._client.call(methods.DELETE_RECORDS, request)):
             self._world.count("deletions")
+
+    def abort_transaction(self, transactional_id: str) -> None:
+        """Abort the open transaction of a transactional id."""
+        self.process.spawn(self._abort_transaction(transactional_id))
+
+    async def _abort_transaction(self, transactional_id: str) -> None:
+        request = transaction.AbortTransactionRequest(transactional_id=transactional_id)
+        if await self._try(self._client.call(methods.ABORT_TRANSACTION, request)):
+            self._world.count("transactions_aborted_by_operator")
+
+    def abort_hanging_transactions(self) -> None:
+        """From now on, periodically find and abort the transactions that no coordinator ends."""
+        self.process.spawn(self._abort_hanging_transactions())
+
+    async def _abort_hanging_transactions(self) -> None:
+        listing = transaction.ListHangingTransactionsRequest()
+        while True:
+            await asyncio.sleep(_HANGING_S)
+            with suppress(MillstreamError):
+                found = await self._client.call(methods.LIST_HANGING_TRANSACTIONS, listing)
+                for one in found.transactions:
+                    topic, partition = one.partition.topic, one.partition.partition
+                    request = transaction.AbortHangingTransactionRequest(
+                        topic=topic, partition=partition, start_offset=one.start_offset
+                    )
+                    await self._client.call(methods.ABORT_HANGING_TRANSACTION, request)
+                    self.had_hanging.add((topic, partition))
 
     async def _try(self, call: Awaitable[object]) -> bool:
         try:

@@ -71,6 +71,8 @@ class Invariants:
         # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
         self.acknowledged_end: dict[tuple[str, int], int] = {}
+        # The highest log start offset that any replica of a partition has had.
+        self.start_offsets: dict[tuple[str, int], int] = {}
         # For each fenced host, since when it has wrongly believed that its session is valid.
         self._fenced_at: dict[str, float] = {}
         self.replicas_looked_at = 0
@@ -224,6 +226,9 @@ class Invariants:
         log = replica.log
         if log.failure is None and log.start_offset > log.end_offset:
             raise Violation("start-beyond-end", f"{machine.host}: {state} from {log.start_offset}")
+        if log.start_offset:
+            place = (state.topic, key[1])
+            self.start_offsets[place] = max(log.start_offset, self.start_offsets.get(place, 0))
         mark = (state.leader_epoch, state.high_watermark)
         before = self._marks.get((name, key))
         if before == mark and state.role is not Role.LEADING:
@@ -347,6 +352,10 @@ class Invariants:
                 end, written = log.written_state()
                 if end == (scan.batches[-1].next_offset if scan.batches else log.start_offset):
                     compared += len(table)
+                    if log.config.compacted:
+                        # Compaction removes the evidence of where an ended transaction began.
+                        for one in (table, written):
+                            one.forget_ended(end, also_open=False)
                     if not _agree(table, written, log.start_offset):
                         text = f"{machine.host} {replica.state}: {list(table)} {list(written)}"
                         raise Violation("producers-differ", text)
@@ -364,6 +373,6 @@ def _agree(stored: ProducerTable, known: ProducerTable, start_offset: int) -> bo
         other = known.get(producer_id)
         if other is None or other.epoch != state.epoch:
             return False
-        if other.batches[-len(state.batches) :] != state.batches:
+        if state.batches and other.batches[-len(state.batches) :] != state.batches:
             return False
     return True

@@ -339,12 +339,15 @@ class Reader:
             self.history.note_anomaly("corrupt-read", f"{self._key}: {error}")
             raise UnavailableError("what was read is damaged") from error
         self._last_epoch = decoded.leader_epoch
+        self._received(decoded.records)
+        self.next_offset = decoded.next_offset
+
+    def _received(self, records: list[Any]) -> None:
         seen = [
             (one.offset, (one.value or b"").decode().rstrip("-"))
-            for one in decoded.records
+            for one in records
             if one.key is None  # ``compacted_logs`` checks the records with keys.
         ]
         if seen:
             self.history.poll(self._name, {self._key: seen}, self.world.loop.now)
             self.world.count("read", len(seen))
-        self.next_offset = decoded.next_offset

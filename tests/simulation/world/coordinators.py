@@ -1,4 +1,4 @@
-"""Group coordinators of the simulated cluster: production's classes, wired as in a node."""
+"""Coordinators of the simulated cluster: production's classes, wired as in a node."""
 
 from functools import partial
 
@@ -16,7 +16,7 @@ from tests.simulation.world.server import SimServer
 
 
 class CoordinatorMachine(Machine):
-    """A group coordinator. It keeps no state on disk."""
+    """A coordinator of groups and transactions. It keeps no state on disk."""
 
     app: CoordinatorApp
 
@@ -55,6 +55,8 @@ class CoordinatorMachine(Machine):
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
         front.register(table)
+        app.register(table)
+        self.serve_transactions(process, view, table, app.transactions.calls)
         self.app, self._view, self._public = app, view, public
         self._front, self._server = front, server
         await server.start()
@@ -68,6 +70,7 @@ class CoordinatorMachine(Machine):
         await self.app.stop()
         await self._front.stop()
         self.stop_kafka()
+        await self.stop_transactions()
         self._public.stop()
         await self._view.stop()
         await self._server.stop(1.0)

@@ -1,6 +1,6 @@
 """Injects the planned faults into a world, and undoes them after their duration."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -14,6 +14,8 @@ from tests.simulation.world.nodes import BrokerMachine, Machine
 from tests.simulation.world.plan import Fault, Plan
 from tests.simulation.world.process import Process
 from tests.simulation.world.promises import Promises
+from tests.simulation.world.transactions.faults import TransactionFaults
+from tests.simulation.world.transactions.programs import Program
 from tests.simulation.world.world import World
 
 # How often the supervisor checks the brokers.
@@ -33,12 +35,19 @@ class FaultInjector:
     """Injects the schedule's faults. Each fault that takes effect is counted and described."""
 
     def __init__(
-        self, world: World, plan: Plan, operator: Operator, promises: Promises, groups: Groups
+        self,
+        world: World,
+        plan: Plan,
+        operator: Operator,
+        promises: Promises,
+        groups: Groups,
+        programs: Sequence[Program],
     ) -> None:
         self._world = world
         self._network = NetworkFaults(world)
         self.disks = DiskFaults(world, plan.topics, promises, self.boot)
         self._groups = GroupFaults(world, groups, self.boot)
+        self._transactions = TransactionFaults(world, programs, operator)
         self._plan = plan
         self._operator = operator
         self._promises = promises
@@ -53,7 +62,7 @@ class FaultInjector:
 
     def strike(self, fault: Fault) -> None:
         """Inject a fault now."""
-        others = (self._network, self.disks, self._groups)
+        others = (self._network, self.disks, self._groups, self._transactions)
         elsewhere = next((one for one in others if hasattr(one, fault.kind)), None)
         name = fault.kind if elsewhere is not None else f"_{fault.kind}"
         done = getattr(elsewhere or self, name)(fault)

@@ -1,4 +1,4 @@
-"""The consumer groups of a schedule, which exist only if it has coordinators.
+"""The consumer groups of a schedule, which exist only if it has members.
 
 One group has members that read all topics. The other has no members, and programs commit its
 offsets directly.
@@ -33,7 +33,7 @@ class Groups:
         self._clerks: list[Clerk | KafkaAuditor] = []
         self._readers = GroupHistory("readers")
         self._batch = GroupHistory("batch", has_members=False)
-        if not plan.coordinators:
+        if not plan.members:
             return
         topics = [topic.name for topic in plan.topics]
         self._readers.holders = lambda place: [

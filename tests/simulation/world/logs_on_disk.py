@@ -87,21 +87,27 @@ class StoredRecord(NamedTuple):
     value: bytes | None
 
 
-def stored_records(disk: MemoryFiles, log: Any) -> Iterator[StoredRecord]:
-    """All records in the files of a log, in order."""
+def stored_batches(disk: MemoryFiles, log: Any) -> Iterator[bytes]:
+    """All batches in the files of a log, in order."""
     for name in _in_use(disk.list_directory(log.path)):
         data = disk.content(f"{log.path}/{name}")
         for frame in _frames(data):
             batch = data[frame.batch_start : frame.end]
-            header = parse_header(batch)
-            if header.next_offset > log.written_end_offset:
+            if parse_header(batch).next_offset > log.written_end_offset:
                 return
-            if header.record_count and not header.is_control:
-                columns = columns_of(uncompressed(batch, header), header)
-                deltas = columns.offset_deltas or range(header.record_count)
-                offsets = [header.base_offset + delta for delta in deltas]
-                keys, values = columns.keys or repeat(None), columns.values or repeat(None)
-                yield from map(StoredRecord, offsets, keys, values)
+            yield batch
+
+
+def stored_records(disk: MemoryFiles, log: Any) -> Iterator[StoredRecord]:
+    """All records in the files of a log, in order."""
+    for batch in stored_batches(disk, log):
+        header = parse_header(batch)
+        if header.record_count and not header.is_control:
+            columns = columns_of(uncompressed(batch, header), header)
+            deltas = columns.offset_deltas or range(header.record_count)
+            offsets = [header.base_offset + delta for delta in deltas]
+            keys, values = columns.keys or repeat(None), columns.values or repeat(None)
+            yield from map(StoredRecord, offsets, keys, values)
 
 
 def _in_use(names: list[str]) -> Iterator[str]:

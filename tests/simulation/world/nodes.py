@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import grpc
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decision import ClusterDefaults
@@ -19,12 +20,17 @@ from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_servicer import MetadataServicer
-from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.coordinators import (
+    LocalTransactions,
+    TransactionCoordinators,
+)
 from millstream_server.cluster.transactions.hanging import HangingTransactions
+from millstream_server.cluster.transactions.servicer import TransactionServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.config import ShardConfig
+from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
@@ -52,6 +58,7 @@ _STOP_S = 30.0
 # The scrub must find corruption before the schedule ends.
 _SCRUB_MS = 1_500
 _COMPACTION_MS = 300
+_RETENTION_MS = 1_000
 _SHARDS = 3
 
 
@@ -231,6 +238,24 @@ class Machine(ABC):
             version="simulated",
         )
 
+    def serve_transactions(
+        self,
+        process: Process,
+        view: ClusterView,
+        table: CallTable,
+        local: LocalTransactions | None = None,
+    ) -> None:
+        """Add the public service for transactions, which brokers and coordinators have."""
+        dial = partial(self.dial, process)
+        self._transactions = TransactionCoordinators(view, dial, local)
+        self._hanging = HangingTransactions(view, self._transactions, dial)
+        TransactionServicer(self._transactions, self._hanging).register(table)
+
+    async def stop_transactions(self) -> None:
+        """Close the connections of that service."""
+        await self._hanging.close()
+        await self._transactions.close()
+
     def start_kafka(
         self,
         process: Process,
@@ -244,16 +269,14 @@ class Machine(ABC):
         if world.kafka:
             probe = SimReconnectProbe(world, self.host)
             config = world.settings.cluster
-            dial = partial(self.dial, process)
-            transactions = TransactionCoordinators(view, dial)
             routes = node_routes(
                 view,
                 config,
                 self.node_id,
                 broker,
                 coordinator,
-                transactions=transactions,
-                hanging=HangingTransactions(view, transactions, dial),
+                transactions=self._transactions,
+                hanging=self._hanging,
                 probe=probe,
             )
             self._kafka = SimKafkaPort(world.network, process, routes)
@@ -308,6 +331,7 @@ class BrokerMachine(Machine):
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
         app.register(table)
+        self.serve_transactions(process, view, table)
         self.app, self.view, self._public, self._server = app, view, public, server
         world.observe_broker(self)
         await server.start()
@@ -319,6 +343,7 @@ class BrokerMachine(Machine):
         """See ``Machine``."""
         await self.app.stop()
         self.stop_kafka()
+        await self.stop_transactions()
         self._public.stop()
         await self.view.stop()
         await self._server.stop(1.0)
@@ -354,7 +379,7 @@ class SimReconnectProbe:
 
 
 # Up to this seed, metadata.version.max holds the cluster at version 1, as during an upgrade. Larger
-# seeds use the default, so the controller raises the version.
+# seeds, and schedules with transactions, use the default, so the controller raises the version.
 LAST_HELD_BACK_SEED = 100
 
 
@@ -370,7 +395,8 @@ class MetadataMachine(Machine):
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
 
-        version_max = 1 if world.seed <= LAST_HELD_BACK_SEED else 0
+        held_back = world.seed <= LAST_HELD_BACK_SEED and not world.settings.has_transactions
+        version_max = 1 if held_back else 0
 
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
@@ -404,8 +430,13 @@ class Settings:
     """Configuration of all nodes."""
 
     def __init__(
-        self, voters: tuple[tuple[int, str], ...], topic_configs: dict[str, str], lag_ms: int
+        self,
+        voters: tuple[tuple[int, str], ...],
+        topic_configs: dict[str, str],
+        lag_ms: int,
+        transactions: TransactionConfig | None,
     ) -> None:
+        self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
             topic_defaults=topic_configs,
             drain_timeout_ms=5_000,
@@ -414,6 +445,8 @@ class Settings:
             scrub_interval_ms=_SCRUB_MS,
             compaction_interval_ms=_COMPACTION_MS,
         )
+        if self.has_transactions:
+            self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
         self.cluster = ClusterConfig(topic_configs=topic_configs)
         self.metadata = MetadataConfig(
             voters=voters,
@@ -429,4 +462,5 @@ class Settings:
             shards=ShardConfig(log_retry_ms_max=500, stop_timeout_ms=5_000),
             # Members that start together share the first generation, so only faults cause others.
             classic_gathering_ms=700,
+            transactions=transactions or TransactionConfig(),
         )

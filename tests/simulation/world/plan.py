@@ -89,6 +89,11 @@ class TopicPlan:
         """True if its logs are compacted."""
         return dict(self.configs).get("cleanup.policy") == "compact"
 
+    @property
+    def retained(self) -> bool:
+        """True if retention deletes its oldest segments during the schedule."""
+        return "retention.bytes" in dict(self.configs)
+
     def with_configs(self, configs: dict[str, str]) -> "TopicPlan":
         """The same topic with these settings added or replaced."""
         return replace(self, configs=tuple({**dict(self.configs), **configs}.items()))
@@ -128,6 +133,25 @@ class MemberPlan:
 
 
 @dataclass(frozen=True, slots=True)
+class ProgramPlan:
+    """A program with a transactional id."""
+
+    transactional_id: str
+    timeout_ms: int
+    # How long it retries a request.
+    patience_ms: int
+    # The mean pause between two transactions, and the longest pause within one, in seconds.
+    pause_s: float
+    work_s: float
+    # The share of its transactions that it aborts without an error.
+    abort_share: float
+    bytes_max: int
+    kafka: bool = False
+    # Set for a processor, which reads the first topic in a group and writes to the last one.
+    member: MemberPlan | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Plan:
     """A schedule."""
 
@@ -154,6 +178,10 @@ class Plan:
     members: tuple[MemberPlan, ...] = ()
     # True if the nodes have Kafka ports, and each partition has Kafka readers too.
     kafka: bool = False
+    # Transactional programs, and the coordinators' settings for them. With None, no id expires.
+    programs: tuple[ProgramPlan, ...] = ()
+    epoch_max: int = 32_767
+    id_expiration_ms: int | None = None
 
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":
         """Return the same plan with other faults."""

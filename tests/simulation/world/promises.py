@@ -175,6 +175,10 @@ class Promises:
             return self._led_at[key] > send.invoked_at - _DEPOSED_S
         return send.durability.endswith("MEMORY") and self.outdone(key, send.invoked_at)
 
+    def may_lose_synced(self, key: LogKey) -> bool:
+        """True if the partition may have lost even synced records, such as markers."""
+        return key in self._operated_at or (self.needs_operator(key) and key in self.broken())
+
     def broken(self) -> set[LogKey]:
         """Return the partitions that may have lost records that were acknowledged with acks=all."""
         return {

@@ -4,7 +4,7 @@ Random faults produce these situations once in hundreds of schedules. A scene fi
 faults. The seed still draws the intervals between them, and the behavior of links and disks.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from random import Random
 
@@ -22,7 +22,7 @@ _FENCED_S = 4.5
 
 _STEADY = WriterPlan(0, "all", idempotent=True, pause_s=0.05, bytes_max=40)
 _HASTY = WriterPlan(0, "1", idempotent=False, pause_s=0.02, bytes_max=40)
-_SLOW = replace(_STEADY, pause_s=0.3)
+SLOW = replace(_STEADY, pause_s=0.3)
 _BULKY = replace(_STEADY, pause_s=0.02, bytes_max=6_000)
 _KEYED = replace(_STEADY, bytes_max=3_000, kafka=True, keys=200)
 _COMPACTED = {
@@ -33,7 +33,7 @@ _COMPACTED = {
 _PATIENT = MemberPlan(15_000, 1_500, 0.0, auto_commit=False, is_static=False, by_pattern=False)
 
 
-def _plan(
+def scene_plan(
     faults: Iterable[Fault],
     *writers: WriterPlan,
     flush_mode: str = "fsync",
@@ -82,7 +82,7 @@ def _without_metadata(at: float, machine: int, lasts_s: float) -> Fault:
 def _slow_answers(random: Random) -> Plan:
     """The responses to a broker's heartbeats are slow. Then it is isolated, and its clock jumps."""
     cut = random.uniform(2.5, 3.0)
-    return _plan(
+    return scene_plan(
         [
             _link(1.0, "delay", _METADATA, _A, 4.0),
             _link(cut, "cut_one_way", _A, _METADATA, _FENCED_S),
@@ -96,7 +96,7 @@ def _deposed_controller(random: Random) -> Plan:
     """The controller is deposed repeatedly, and keeps making decisions."""
     faults = [Fault(at, "step_down") for at in (1.0, 4.0, 7.0)]
     faults += [Fault(random.uniform(1.0, 9.0), "topic_churn", lasts_s=3.0) for _ in range(10)]
-    return _plan(faults, voters=3)
+    return scene_plan(faults, voters=3)
 
 
 def _lagging_voters(random: Random) -> Plan:
@@ -105,7 +105,7 @@ def _lagging_voters(random: Random) -> Plan:
     for at in range(1, 10, 3):
         faults.append(Fault(at, "topic_churn"))
         faults.append(Fault(at + random.uniform(0, 0.3), "kill_metadata", at // 3, lasts_s=0.1))
-    return _plan(faults, _SLOW, voters=3, voter_lag_s=1.5)
+    return scene_plan(faults, SLOW, voters=3, voter_lag_s=1.5)
 
 
 def _alone_in_sync(lasts_s: float) -> list[Fault]:
@@ -115,12 +115,12 @@ def _alone_in_sync(lasts_s: float) -> list[Fault]:
 def _last_in_sync_dies(random: Random) -> Plan:
     """A leader that is the only ISR member accepts records, and dies."""
     kill = Fault(random.uniform(3.0, 4.0), "kill", _A, lasts_s=2.0)
-    return _plan([*_alone_in_sync(4.0), kill], _HASTY)
+    return scene_plan([*_alone_in_sync(4.0), kill], _HASTY)
 
 
 def _last_in_sync_drained(random: Random) -> Plan:
     """A leader that is the only ISR member is drained."""
-    return _plan([*_alone_in_sync(4.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
+    return scene_plan([*_alone_in_sync(4.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
 
 
 def _leads_again(random: Random) -> Plan:
@@ -129,7 +129,7 @@ def _leads_again(random: Random) -> Plan:
     back = random.uniform(2.3, 2.6)
     faults = [_link(1.0, "cut", _A, _C, 1.2), *_leads(2.0, _C), *_leads(back, _A)]
     faults.append(_link(back, "cut", _A, _B, 2.0))
-    return _plan(faults, _HASTY, _STEADY, lag_ms=10_000)
+    return scene_plan(faults, _HASTY, _STEADY, lag_ms=10_000)
 
 
 def _leads_with_old_watermark(random: Random) -> Plan:
@@ -137,7 +137,7 @@ def _leads_with_old_watermark(random: Random) -> Plan:
     faults = [_link(1.0, "cut", _A, _C, 4.0), _link(2.5, "cut_one_way", _A, _B, 2.0)]
     faults.append(Fault(random.uniform(3.5, 4.2), "kill", _A, lasts_s=2.0))
     faults.append(Fault(3.5, "slow_disk", _C, amount=0.3, lasts_s=3.0))
-    return _plan(faults, lag_ms=2_000)
+    return scene_plan(faults, lag_ms=2_000)
 
 
 def _moved_unawares(random: Random) -> Plan:
@@ -146,12 +146,12 @@ def _moved_unawares(random: Random) -> Plan:
     for at in (1.0, 6.0, 11.0):
         faults.append(Fault(at + random.uniform(0, 0.5), "reassign", lasts_s=2.5))
         faults += _leads(at + 3.5, _A)
-    return _plan(faults, _STEADY, _STEADY)
+    return scene_plan(faults, _STEADY, _STEADY)
 
 
 def _drained_unawares(random: Random) -> Plan:
     """A leader is drained without learning of it. Then its connection to the controller breaks."""
-    return _plan(
+    return scene_plan(
         [
             _link(1.0, "cut_one_way", _METADATA, _A, 3.0),
             Fault(1.0, "drain", _A, 1),
@@ -166,19 +166,19 @@ def _power_after_failed_sync(random: Random) -> Plan:
     for at in range(1, 16, 3):
         faults.append(Fault(at, "sync_error", _A, lasts_s=0.5))
         faults.append(Fault(at + random.uniform(0.1, 0.5), "power_all", lasts_s=0.1))
-    return _plan(faults, _SLOW, partitions=3, replicas=1)
+    return scene_plan(faults, SLOW, partitions=3, replicas=1)
 
 
 def _power_after_recovery(random: Random) -> Plan:
     """A killed broker recovers its log from the page cache, and then loses power."""
     power = Fault(random.uniform(2.1, 2.5), "power", _A, lasts_s=0.1)
-    return _plan([Fault(2.0, "kill", _A, lasts_s=0.02), power], flush_mode="page_cache")
+    return scene_plan([Fault(2.0, "kill", _A, lasts_s=0.02), power], flush_mode="page_cache")
 
 
 def _power_after_deletion(random: Random) -> Plan:
     """Records that were never synced are deleted, and then the power fails."""
     power = Fault(random.uniform(2.1, 2.3), "power", _A, lasts_s=0.1)
-    return _plan([Fault(2.0, "delete_records", amount=1.0), power], flush_mode="page_cache")
+    return scene_plan([Fault(2.0, "delete_records", amount=1.0), power], flush_mode="page_cache")
 
 
 def _killed_while_deleting(random: Random) -> Plan:
@@ -190,14 +190,14 @@ def _killed_while_deleting(random: Random) -> Plan:
             Fault(at, "crash_point", broker, random.randrange(8, 20), random.random(), 0.1)
             for broker in _BROKERS
         ]
-    return _plan(faults, _BULKY)
+    return scene_plan(faults, _BULKY)
 
 
 def _damaged_returns_first(random: Random) -> Plan:
     """All brokers die. The first to return has a corrupt byte or an empty disk."""
     faults = [Fault(2.0, "kill", broker, lasts_s=_FENCED_S) for broker in (_C, _B)]
     kind = random.choice(("rot", "wipe"))
-    return _plan([*faults, Fault(2.5, kind, _A, 1, random.uniform(0.2, 0.8), 0.1)])
+    return scene_plan([*faults, Fault(2.5, kind, _A, 1, random.uniform(0.2, 0.8), 0.1)])
 
 
 def _deaf_member(random: Random) -> Plan:
@@ -209,7 +209,7 @@ def _deaf_member(random: Random) -> Plan:
     ]
     # A member that waited for a commit would stop polling, and release its partitions by itself.
     members = (replace(_PATIENT, auto_commit=True), _PATIENT)
-    return _plan(faults, _SLOW, partitions=2, coordinators=2, members=members)
+    return scene_plan(faults, SLOW, partitions=2, coordinators=2, members=members)
 
 
 def _former_coordinator(random: Random) -> Plan:
@@ -218,7 +218,7 @@ def _former_coordinator(random: Random) -> Plan:
     for at in (2.0, 7.0):
         faults += [Fault(at, "kill_coordinator", 1, lasts_s=away_s) for away_s in (1.0, 2.0)]
         faults.append(_without_metadata(at + random.uniform(1.9, 2.0), _COORDINATORS[0], 2.5))
-    return _plan(faults, _SLOW, coordinators=3, members=(_PATIENT,))
+    return scene_plan(faults, SLOW, coordinators=3, members=(_PATIENT,))
 
 
 def _coordinators_fenced(random: Random) -> Plan:
@@ -227,7 +227,7 @@ def _coordinators_fenced(random: Random) -> Plan:
         _without_metadata(at + random.uniform(0, 0.5), _COORDINATORS[turn], _FENCED_S)
         for turn, at in enumerate((2.0, 7.0))
     ]
-    return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
+    return scene_plan(faults, SLOW, coordinators=2, members=(_PATIENT,))
 
 
 def _takeover_after_takeover(random: Random) -> Plan:
@@ -236,7 +236,7 @@ def _takeover_after_takeover(random: Random) -> Plan:
         Fault(2.0 + 0.5 * turn + random.uniform(0, 0.1), "kill_coordinator", turn, lasts_s=0.2)
         for turn in range(20)
     ]
-    return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
+    return scene_plan(faults, SLOW, coordinators=2, members=(_PATIENT,))
 
 
 def _rejected_batch_overtaken(random: Random) -> Plan:
@@ -246,7 +246,7 @@ def _rejected_batch_overtaken(random: Random) -> Plan:
     faults += [
         Fault(at + random.uniform(0, 0.5), "disk_full", _A, lasts_s=0.3) for at in range(2, 18, 2)
     ]
-    return _plan(faults, _SLOW, replicas=1)
+    return scene_plan(faults, SLOW, replicas=1)
 
 
 def _watermark_held_back(random: Random) -> Plan:
@@ -259,7 +259,9 @@ def _watermark_held_back(random: Random) -> Plan:
     # With one request at a time and fast replication, only the fault leaves records uncommitted.
     writer = replace(_STEADY, idempotent=False, pause_s=0.15, kafka=True)
     fast_s = (0.000_01, 0.000_012)
-    return _plan(faults, writer, kafka=True, lag_ms=10_000, delay_s=fast_s, sync_s=(fast_s,) * 3)
+    return scene_plan(
+        faults, writer, kafka=True, lag_ms=10_000, delay_s=fast_s, sync_s=(fast_s,) * 3
+    )
 
 
 def _follower_behind_compaction(random: Random) -> Plan:
@@ -269,7 +271,7 @@ def _follower_behind_compaction(random: Random) -> Plan:
         Fault(at + random.uniform(0, 0.3), "kill", follower, lasts_s=2.5)
         for at, follower in ((1.5, _C), (5.0, _B))
     ]
-    return _plan(faults, _KEYED, replace(_STEADY, bytes_max=3_000), kafka=True, compacted=True)
+    return scene_plan(faults, _KEYED, replace(_STEADY, bytes_max=3_000), kafka=True, compacted=True)
 
 
 def _compaction_before_truncation(random: Random) -> Plan:
@@ -277,7 +279,7 @@ def _compaction_before_truncation(random: Random) -> Plan:
     faults = [_link(2.0, "cut", _A, follower, 2.5) for follower in (_B, _C)]
     faults.append(Fault(random.uniform(4.0, 4.4), "kill", _A, lasts_s=2.0))
     hasty = replace(_KEYED, acks="1", idempotent=False)
-    return _plan(faults, _KEYED, hasty, kafka=True, compacted=True, lag_ms=10_000)
+    return scene_plan(faults, _KEYED, hasty, kafka=True, compacted=True, lag_ms=10_000)
 
 
 def _classic_rebalances(random: Random) -> Plan:
@@ -296,7 +298,7 @@ def _classic_rebalances(random: Random) -> Plan:
     ]
     writer = replace(_STEADY, pause_s=0.1, kafka=True)
     members = (dynamic, dynamic, static, static)
-    return _plan(faults, writer, partitions=3, coordinators=2, members=members, kafka=True)
+    return scene_plan(faults, writer, partitions=3, coordinators=2, members=members, kafka=True)
 
 
 def _polling_rebalances(random: Random) -> Plan:
@@ -336,6 +338,8 @@ SCENES: dict[str, Callable[[Random], Plan]] = {
 }
 
 
-def draw_scene(name: str, seed: int) -> Plan:
+def draw_scene(
+    name: str, seed: int, scenes: Mapping[str, Callable[[Random], Plan]] = SCENES
+) -> Plan:
     """The schedule of a scene for a seed."""
-    return replace(SCENES[name](Random(f"{seed}/{name}")), seed=seed)
+    return replace(scenes[name](Random(f"{seed}/{name}")), seed=seed)

@@ -3,13 +3,14 @@ finish, and checks the result."""
 
 import random as random_module
 from collections import defaultdict
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import product
 from typing import Any, cast
 
 from millstream_server.broker.replicas.partition import Role
+from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.storage.model.errors import StorageError
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge
@@ -25,9 +26,12 @@ from tests.simulation.world.kafka.reader import KafkaReader
 from tests.simulation.world.kafka.writer import KafkaWriter
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.loop import Deadlock
-from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, WriterPlan
+from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, TopicPlan, WriterPlan
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.quorum import QuorumFaults
+from tests.simulation.world.transactions.readers import CommittedKafkaReader, CommittedReader
+from tests.simulation.world.transactions.verdict import Excuses
+from tests.simulation.world.transactions.workload import Transactions
 from tests.simulation.world.world import World, simulation
 
 _SETTLE_S = 30.0
@@ -35,6 +39,8 @@ _DRAIN_S = 120.0
 # How long a cluster may take to elect its leaders without an operator.
 _UNAIDED_S = 30.0
 _STEP_S = 0.25
+# Longer than any transaction timeout, with the failover of its coordinator.
+_STABLE_S = 60.0
 # Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
 # them, or they are excused record by record.
 _NEVER_EXCUSED = frozenset({"lost-write", "unseen", "phantom", "G1a"})
@@ -88,9 +94,17 @@ def play(plan: Plan) -> Report:
             lag_ms=plan.lag_ms,
             coordinators=plan.coordinators,
             kafka=plan.kafka,
+            transactions=_transaction_config(plan),
         )
     ) as world:
         return _Schedule(world, plan).run()
+
+
+def _transaction_config(plan: Plan) -> TransactionConfig | None:
+    if not plan.programs:
+        return None
+    expiry = {"id_expiration_ms": plan.id_expiration_ms} if plan.id_expiration_ms else {}
+    return TransactionConfig(epoch_max=plan.epoch_max, **expiry)
 
 
 class _Schedule:
@@ -105,7 +119,10 @@ class _Schedule:
         self._operator = Operator(world)
         self._promises = Promises(world, plan.topics)
         self._groups = Groups(world, plan, self._findings)
-        self._injector = FaultInjector(world, plan, self._operator, self._promises, self._groups)
+        self._transactions = Transactions(world, plan, self._invariants, self._findings)
+        self._injector = FaultInjector(
+            world, plan, self._operator, self._promises, self._groups, self._transactions.programs
+        )
         self._branches = Branches(world)
         self._writers: list[Writer | KafkaWriter] = []
         self._readers: list[Reader | KafkaReader] = []
@@ -173,6 +190,7 @@ class _Schedule:
         for writer in self._writers:
             writer.stopping = True
         self._injector.heal()
+        self._transactions.heal()
         self._drain()
 
     def _strike(self, fault: Fault) -> None:
@@ -187,6 +205,7 @@ class _Schedule:
         for client in (*self._writers, *self._readers):
             client.start()
         self._groups.start()
+        self._transactions.start()
 
     def _new_writer(self, number: int, plan: WriterPlan) -> Writer | KafkaWriter:
         topic = self._plan.topics[plan.topic]
@@ -215,14 +234,17 @@ class _Schedule:
             acknowledged=self._acknowledged,
         )
         deletes = any(fault.kind == "delete_records" for fault in self._plan.faults)
-        writer.records_go = deletes or any(one.compacted for one in self._plan.topics)
+        writer.records_go = deletes or any(t.compacted or t.retained for t in self._plan.topics)
         return writer
 
     def _add_readers(self) -> list[Reader | KafkaReader]:
         """Add one more reader for each partition and protocol."""
-        kinds = [partial(Reader, self._world, self.history)]
+        grpc, kafka, ledger = Reader, KafkaReader, self._transactions.ledger
+        if self._plan.programs:
+            grpc, kafka = partial(CommittedReader, ledger), partial(CommittedKafkaReader, ledger)
+        kinds = [partial(grpc, self._world, self.history)]
         if self._plan.kafka:
-            kinds.append(partial(KafkaReader, self._world, self.history, self._findings))
+            kinds.append(partial(kafka, self._world, self.history, self._findings))
         before = len(self._readers)
         for topic in self._plan.topics:
             for partition, new_reader in product(range(topic.partitions), kinds):
@@ -242,6 +264,8 @@ class _Schedule:
             lambda: all(writer.stopped for writer in self._writers), _DRAIN_S, "writers-stuck"
         )
         self._settle()
+        if self._plan.programs:
+            self._finish_transactions()
         for reader in self._add_readers():
             reader.start()
         for reader in self._readers:
@@ -251,6 +275,62 @@ class _Schedule:
         )
         ends = {(reader.topic, reader.partition): reader.until or 0 for reader in self._readers}
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
+
+    def _finish_transactions(self) -> None:
+        """Wait until the processors have caught up, and no transaction is open (invariant 42). The
+        operator must find no hanging transaction unless a partition has lost synced records."""
+        transactions = self._transactions
+        self._operator.abort_hanging_transactions()
+        for programs in (transactions.producers, transactions.processors):
+            for program in programs:
+                program.stop()
+            self._until(
+                lambda own=programs: not any(one.running for one in own), _DRAIN_S, "programs-stuck"
+            )
+            topics = self._plan.topics[: 1 if programs is transactions.producers else None]
+            self._until(partial(self._is_stable, topics), _STABLE_S, "stable-offset-stuck")
+            self._until(self._all_processed, _DRAIN_S, "processors-stuck")
+        self._until(self._settled, _DRAIN_S, "not-settled")
+
+    def _is_stable(self, topics: Sequence[TopicPlan]) -> bool:
+        names = {topic.name for topic in topics}
+        return self._settled() and all(
+            replica.last_stable_offset == replica.state.end_offset
+            for machine in self._world.brokers
+            if machine.serves
+            for replica in machine.app.replicas.by_key.values()
+            if replica.state.topic in names and replica.state.role is not Role.IDLE
+        )
+
+    def _all_processed(self) -> bool:
+        """True once the first readers and the processors have finished the first topic."""
+        name = self._plan.topics[0].name
+        for reader in self._readers:
+            leader = self._leader_of(name, reader.partition) if reader.topic == name else False
+            if leader is None or (leader and reader.next_offset < leader.state.high_watermark):
+                return False
+        return self._transactions.processed_all(self._excuses())
+
+    def _excuses(self) -> Excuses:
+        start_offsets = dict(self._operator.deleted_below)
+        for topic in self._plan.topics:
+            for number in range(topic.partitions if topic.retained else 0):
+                place = (topic.name, number)
+                retained = self._invariants.start_offsets.get(place, 0)
+                start_offsets[place] = max(retained, start_offsets.get(place, 0))
+        lossy = self._invariants.excused
+        return Excuses(
+            start_offsets,
+            lost_records=set(map(self._name_of, lossy)),
+            lost_markers=set(map(self._name_of, filter(self._promises.may_lose_synced, lossy))),
+            ids_expire=self._plan.id_expiration_ms is not None,
+        )
+
+    def _judge_transactions(self, excuses: Excuses) -> None:
+        self._transactions.look()
+        self._report.violations += self._transactions.violations(excuses)
+        for place in sorted(self._operator.had_hanging - set(excuses.lost_markers)):
+            self._report.violations.append(("hanging-transaction", f"in {place}"))
 
     def _settle(self) -> None:
         """Wait until every partition has a leader and all its replicas agree. Order an unclean
@@ -310,7 +390,7 @@ class _Schedule:
             for machine in self._world.machines
             if machine.gave_up is not None
         ]
-        return "\n    ".join([*lines, str(self._groups)])
+        return "\n    ".join([*lines, str(self._groups), str(self._transactions)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:
         """Return the leader replica according to the newest image, or None if it is not serving
@@ -364,7 +444,14 @@ class _Schedule:
             for send in self.history.sends
             if send.outcome is Outcome.OK and self._promises.excuses(keys[send.key], send)
         }
-        deleted = {send for send in self.history.sends if self._is_deleted(send)}
+        excuses = self._excuses()
+        if self._plan.programs:
+            self._judge_transactions(excuses)
+        deleted = {
+            send
+            for send in self.history.sends
+            if send.offset is not None and send.offset < excuses.start_offsets.get(send.key, 0)
+        }
         self._count_kept(excused, deleted)
         excused |= deleted
         for send in self.history.sends:
@@ -392,11 +479,6 @@ class _Schedule:
                 if key not in self._invariants.excused:
                     for text in missing_records(machine, replica, own, self._keyed, excused):
                         raise Violation("replica-lacks-record", text)
-
-    def _is_deleted(self, send: Send) -> bool:
-        """True if an operator wanted the record deleted."""
-        below = self._operator.deleted_below.get(cast("tuple[str, int]", send.key), 0)
-        return send.offset is not None and send.offset < below
 
     def _count_kept(self, excused: set[Send], deleted: set[Send]) -> None:
         read = {

@@ -10,6 +10,7 @@ from typing import Any
 
 import structlog
 
+from millstream_server.coordinator.transactions.config import TransactionConfig
 from tests.simulation.world.coordinators import CoordinatorMachine
 from tests.simulation.world.decisions import Decisions
 from tests.simulation.world.loop import CURRENT, SimLoop
@@ -37,6 +38,7 @@ class World:
         lag_ms: int = 10_000,
         coordinators: int = 0,
         kafka: bool = False,
+        transactions: TransactionConfig | None = None,
     ) -> None:
         self.seed = seed
         # True if brokers and coordinators have a Kafka port.
@@ -55,7 +57,7 @@ class World:
             quorum_faults or QuorumFaults(),
         )
         self.decisions = Decisions()
-        self.settings = Settings(self.voters, topic_configs or {}, lag_ms)
+        self.settings = Settings(self.voters, topic_configs or {}, lag_ms, transactions)
         self.brokers = [
             BrokerMachine(self, number, f"b{number}") for number in range(1, brokers + 1)
         ]

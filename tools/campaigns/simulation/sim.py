@@ -5,8 +5,8 @@ Variables, in addition to those of ``simulated.py``:
 - SEEDS: the number of schedules.
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
-- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, or one scene from
-  ``tests/simulation/world/scenes.py``.
+- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, or one scene
+  from ``scenes.py`` or ``transactions/scenes.py`` in ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -25,16 +25,20 @@ from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compactio
 from tests.simulation.world.power_plan import draw_power_plan
 from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
+from tests.simulation.world.transactions.plans import draw_transaction_plan
+from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 from tools.campaigns.simulation import simulated
 from tools.campaigns.simulation.simulated import added, play_on
 from tools.figures import integer, print_result
 
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
-_KINDS = ("groups", "kafka", "kafka-groups")
+_KINDS = ("groups", "kafka", "kafka-groups", "transactions")
+_ALL_SCENES = SCENES | TRANSACTION_SCENES
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
+_WITH_TRANSACTIONS, _WITH_TRANSACTION_SCENE = 14, 0
 # Random faults with compaction, leader moves, power cuts, random faults, and groups.
 _WITH_KAFKA = (7, 13, 15, 16, 19)
 
@@ -69,8 +73,9 @@ def main() -> int:
     """Return 0 if there was no violation and everything was covered."""
     seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
     kind = os.environ.get("SCHEDULES", "")
-    if kind not in ("", *_KINDS, *SCENES):
-        sys.exit(f"SCHEDULES={kind} is unknown; the choices are {', '.join((*_KINDS, *SCENES))}")
+    choices = (*_KINDS, *_ALL_SCENES)
+    if kind and kind not in choices:
+        sys.exit(f"SCHEDULES={kind} is unknown; the choices are {', '.join(choices)}")
     totals = Totals.resumed()
     play_on(
         totals,
@@ -84,13 +89,15 @@ def main() -> int:
 def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
+    if kind == "transactions":
+        return partial(draw_transaction_plan, faults=faults)
     if kind == "kafka-groups":
         return lambda seed: with_kafka(draw_group_plan(seed, faults=faults))
     if kind == "kafka":
         draw = _draw_without_groups if faults else partial(draw_plan, faults=False)
         return lambda seed: with_kafka(draw(seed))
     if kind:
-        scene = partial(draw_scene, kind)
+        scene = partial(draw_scene, kind, scenes=_ALL_SCENES)
         return scene if faults else lambda seed: scene(seed).with_faults(())
     if replicas or not faults:
         return partial(draw_plan, faults=faults, replication_factor=replicas)
@@ -100,10 +107,15 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
 def _draw(seed: int) -> Plan:
     """Return the schedule for a seed in the usual mix.
 
-    Two in five schedules repeatedly move leaders and one in five repeatedly cuts the power, because
-    few other schedules reach the resulting log and disk states. In every ten schedules, one of each
-    kind compacts logs, one has groups, and one is a scene. One in four uses Kafka clients.
+    Many schedules repeatedly move leaders or cut the power, because few other schedules reach the
+    resulting log and disk states. In every ten schedules, one has groups, one is a scene, and one
+    has transactions. Of the others, some compact logs and some use Kafka clients.
     """
+    if seed % 20 == _WITH_TRANSACTIONS:
+        return draw_transaction_plan(seed)
+    if seed % 20 == _WITH_TRANSACTION_SCENE:
+        name = list(TRANSACTION_SCENES)[seed // 20 % len(TRANSACTION_SCENES)]
+        return draw_scene(name, seed, TRANSACTION_SCENES)
     if seed % 20 in _WITH_SCENES:
         return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
     plan = draw_group_plan(seed) if seed % 20 in _WITH_GROUPS else _draw_without_groups(seed)

@@ -63,7 +63,7 @@ class _Socket:
 
 
 class KafkaClient:
-    """The client of one process. Unless it needs topic ids, it may use old request versions."""
+    """The client of one process. Without ``needs_newest``, it may use old request versions."""
 
     def __init__(
         self,
@@ -71,12 +71,12 @@ class KafkaClient:
         process: Process,
         topics: Sequence[str],
         *,
-        needs_topic_ids: bool = False,
+        needs_newest: bool = False,
     ) -> None:
         self.world = world
         self.process = process
         versions = process.random.choice((NEWEST_VERSIONS, OLD_VERSIONS))
-        self._versions = NEWEST_VERSIONS if needs_topic_ids else versions
+        self._versions = NEWEST_VERSIONS if needs_newest else versions
         self._topics = topics
         self._sockets: dict[str, _Socket] = {}
         self._topic_ids: dict[str, UUID | None] = {}
@@ -110,6 +110,10 @@ class KafkaClient:
             return None
         socket = self._sockets[host] = _Socket(self.world, self.process, port)
         return socket
+
+    def version(self, api: str) -> int:
+        """The version in which this client sends a request."""
+        return self._versions[api]
 
     def any_host(self) -> str:
         """A broker chosen at random."""
@@ -164,10 +168,10 @@ class KafkaClient:
         name = getattr(topic, "name", None) or getattr(topic, "topic", None)
         return name or next(key for key, one in self._topic_ids.items() if one == topic.topic_id)
 
-    async def find_coordinator(self, group_id: str) -> str | None:
-        """The host of a group's coordinator."""
+    async def find_coordinator(self, key: str, key_type: int = 0) -> str | None:
+        """The host of the coordinator of a group or, with ``key_type`` 1, a transactional id."""
         found = await self.send(
-            self.any_host(), "find_coordinator", key=group_id, coordinator_keys=(group_id,)
+            self.any_host(), "find_coordinator", key=key, key_type=key_type, coordinator_keys=(key,)
         )
         (found,) = getattr(found, "coordinators", (found,))
         return None if self.failed("find_coordinator", found) else found.host

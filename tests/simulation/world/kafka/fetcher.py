@@ -2,7 +2,7 @@
 rack (KIP-392), and checks its position after every change of the leader (KIP-320)."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,6 +17,8 @@ LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 _WAIT_S = 0.4
 _PARTITION_BYTES = (2_000, 1 << 20, 1 << 20)
 _RACK_SHARE = 0.3
+# The type in the key of an abort marker.
+_ABORT = b"\0\0"
 
 
 @dataclass
@@ -40,7 +42,11 @@ class Fetcher:
         client: KafkaClient,
         findings: Findings,
         on_reset: Callable[[], None] = lambda: None,
+        *,
+        read_committed: bool = False,
     ) -> None:
+        """Without ``read_committed``, each request has a random isolation level."""
+        self._read_committed = read_committed
         self._client = client
         self._findings = findings
         self._on_reset = on_reset
@@ -72,12 +78,15 @@ class Fetcher:
             host,
             "list_offsets",
             replica_id=-1,
-            isolation_level=client.process.random.randrange(2),
+            isolation_level=self._isolation_level(),
             timeout=1,
             topics=client.by_topic("partitions", [(place, entry)]),
         )
         result = response and response.topics[0].partitions[0]
         return None if client.failed("list_offsets", result) else result.offset
+
+    def _isolation_level(self) -> int:
+        return 1 if self._read_committed else self._client.process.random.randrange(2)
 
     async def _validate(self, place: Place, position: Position, leader: Leader) -> bool:
         if leader.epoch < position.epoch:
@@ -118,7 +127,7 @@ class Fetcher:
             "fetch",
             max_wait=_WAIT_S,
             min_bytes=1,
-            isolation_level=random.randrange(2),
+            isolation_level=self._isolation_level(),
             rack_id=self._rack,
             topics=client.by_topic("partitions", entries.items()),
             forgotten_topics_data=(),
@@ -149,6 +158,7 @@ class Fetcher:
         findings, records = self._findings, []
         findings.check_committed("mark-too-high", place, result.high_watermark)
         findings.check_committed("mark-too-high", place, result.last_stable_offset)
+        aborted = _AbortedFilter(result.aborted_transactions or ())
         for batch, epoch in _batches(result.records or b""):
             if not batch.validate_crc():
                 findings.note("corrupt-read", f"{place}: the batch at {batch.base_offset}")
@@ -156,7 +166,7 @@ class Fetcher:
             if batch.next_offset > result.high_watermark:
                 text = f"{place}: {batch.next_offset} while the mark is {result.high_watermark}"
                 findings.note("read-above-mark", text)
-            for record in batch:
+            for record in () if aborted.skips(batch) else batch:
                 if record.offset >= position.offset:
                     findings.check_epoch(place, record.offset, epoch)
                     records.append(record)
@@ -180,6 +190,24 @@ class Fetcher:
         self._findings.note_unless_lost("position-rejected", place, text)
         position.offset, position.epoch = offset, -1
         self._on_reset()
+
+
+class _AbortedFilter:
+    """Selects the batches of one response that Kafka's Java consumer would skip."""
+
+    def __init__(self, transactions: Iterable[Any]) -> None:
+        self._ahead = sorted((one.first_offset, one.producer_id) for one in transactions)
+        self._producer_ids: set[int] = set()
+
+    def skips(self, batch: Any) -> bool:
+        """True for a marker and for an aborted batch. Call it for each batch, in order."""
+        while self._ahead and self._ahead[0][0] < batch.next_offset:
+            self._producer_ids.add(self._ahead.pop(0)[1])
+        if batch.is_control_batch:
+            if any(record.key[2:4] == _ABORT for record in batch):
+                self._producer_ids.discard(batch.producer_id)
+            return True
+        return batch.is_transactional and batch.producer_id in self._producer_ids
 
 
 def _batches(data: bytes) -> Iterator[tuple[Any, int]]:

@@ -39,6 +39,9 @@ class Membership:
 class KafkaMember(MemberProgram):
     """A program that subscribes to all topics of a schedule."""
 
+    # True if it cannot work with old request versions.
+    needs_newest = False
+
     def __init__(
         self,
         world: World,
@@ -61,9 +64,8 @@ class KafkaMember(MemberProgram):
 
     def start(self) -> None:
         """See ``MemberProgram``."""
-        self.client = KafkaClient(
-            self.world, self.process, self.topics, needs_topic_ids=self.plan.protocol == "consumer"
-        )
+        needs_newest = self.needs_newest or self.plan.protocol == "consumer"
+        self.client = KafkaClient(self.world, self.process, self.topics, needs_newest=needs_newest)
         self.coordinator: str | None = None
         self.membership = None
         self._fetcher = Fetcher(self.client, self._findings)

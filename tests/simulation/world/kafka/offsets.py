@@ -14,24 +14,39 @@ from tests.simulation.world.world import World
 _PAUSE_S = 0.25
 
 
-async def fetch_offsets(
-    client: KafkaClient, host: str, history: GroupHistory, places: Sequence[Place]
+async def fetch_positions(
+    client: KafkaClient,
+    host: str,
+    group_id: str,
+    places: Sequence[Place],
+    *,
+    require_stable: bool = False,
 ) -> dict[Place, Position] | None:
-    """The committed positions, which must not be older than any known before; None on errors."""
-    known = {place: history.known(place) for place in places}
+    """The committed positions of a group; None on errors."""
     topics = client.by_topic("partition_indexes", [(place, place[1]) for place in places])
-    asked = {"group_id": history.name, "topics": topics}
+    asked = {"group_id": group_id, "topics": topics, "require_stable": require_stable}
     response = await client.send(host, "offset_fetch", groups=[asked], **asked)
     (group,) = getattr(response, "groups", (response,))
     if client.failed("offset_fetch", group):
         return None
-    positions = {
+    if any(client.failed("offset_fetch", one) for it in group.topics for one in it.partitions):
+        return None
+    return {
         (topic.name, one.partition_index): Position(
             max(0, one.committed_offset), one.committed_leader_epoch
         )
         for topic in group.topics
         for one in topic.partitions
     }
+
+
+async def fetch_offsets(
+    client: KafkaClient, host: str, history: GroupHistory, places: Sequence[Place]
+) -> dict[Place, Position] | None:
+    """The committed positions, which must not be older than any known before; None on errors."""
+    known = {place: history.known(place) for place in places}
+    if (positions := await fetch_positions(client, host, history.name, places)) is None:
+        return None
     for place, since in known.items():
         history.told(place, Told(0, positions[place].offset), since)
     return positions

@@ -1,6 +1,7 @@
 """A Kafka consumer without a group. It records its polls in the same history as gRPC readers."""
 
 import asyncio
+from typing import Any
 
 from tests.checker.history import History
 from tests.simulation.world.clients import client_process
@@ -36,9 +37,7 @@ class KafkaReader:
         self._name = f"kafka-reader{number}"
         self.process = client_process(world, self._name)
         self._client = KafkaClient(world, self.process, [topic])
-        self._fetcher = Fetcher(
-            self._client, findings, lambda: history.assign(self._name, (self._place,))
-        )
+        self._fetcher = Fetcher(self._client, findings, self._moved)
         self._position = Position()
         # The reader has finished once it reaches this offset.
         self.until: int | None = None
@@ -66,15 +65,21 @@ class KafkaReader:
     async def _read(self) -> None:
         while True:
             records = await self._fetcher.fetch({self._place: self._position})
-            seen = [
-                (one.offset, one.value.decode().rstrip("-"))
-                for one in records.get(self._place, ())
-                if one.key is None  # ``compacted_logs`` checks the records with keys.
-            ]
-            if seen:
-                self._history.poll(self._name, {self._place: seen}, self._world.loop.now)
-                self._world.count("read", len(seen))
-                self._world.count("kafka_read", len(seen))
+            self._received(records.get(self._place, []))
+
+    def _moved(self) -> None:
+        self._history.assign(self._name, (self._place,))
+
+    def _received(self, records: list[Any]) -> None:
+        seen = [
+            (one.offset, one.value.decode().rstrip("-"))
+            for one in records
+            if one.key is None  # ``compacted_logs`` checks the records with keys.
+        ]
+        if seen:
+            self._history.poll(self._name, {self._place: seen}, self._world.loop.now)
+            self._world.count("read", len(seen))
+            self._world.count("kafka_read", len(seen))
 
     async def _look_up_offsets(self) -> None:
         """Any broker may be asked. No offset is above the high watermark, and the latest offset

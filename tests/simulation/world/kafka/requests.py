@@ -23,6 +23,8 @@ OLD_VERSIONS = NEWEST_VERSIONS | {
     "leave_group": 3,
     "offset_commit": 7,
     "offset_fetch": 5,
+    "add_partitions_to_txn": 0,
+    "end_txn": 0,
 }
 
 

@@ -1,0 +1,2 @@
+"""Transactional producers and read_committed consumers on the simulated cluster, and their
+checks."""

@@ -1,0 +1,153 @@
+"""A transactional program that uses the Python SDK: a producer, or a processor in a group."""
+
+import asyncio
+from contextlib import suppress
+from typing import Any
+
+from millstream import (
+    AsyncConsumer,
+    AsyncProducer,
+    LogTruncatedError,
+    MillstreamError,
+    TopicPartition,
+)
+from tests.simulation.world.clients import client_process, opener
+from tests.simulation.world.plan import ProgramPlan
+from tests.simulation.world.transactions.ledger import Incarnation, Transaction, Write
+from tests.simulation.world.transactions.programs import GROUP_ID, Stage
+
+_RETRY_S = 0.1
+
+
+class _Rollback(Exception):
+    """The application decides against its transaction."""
+
+
+class SdkProgram:
+    """Implements ``Instance``. It continues after every error that is not fatal."""
+
+    def __init__(self, stage: Stage, plan: ProgramPlan) -> None:
+        self._stage = stage
+        self._ledger = stage.ledger
+        self._plan = plan
+        self.name = f"{plan.transactional_id}#{next(stage.numbers)}"
+        self.process = client_process(stage.world, self.name)
+        self._leaving = False
+        self._last_error = ""
+
+    def __str__(self) -> str:
+        return self._last_error
+
+    def start(self) -> None:
+        """See ``Instance``."""
+        self.process.spawn(self._main())
+
+    def leave(self) -> None:
+        """See ``Instance``."""
+        self._leaving = True
+
+    def _options(self) -> dict[str, Any]:
+        world = self._stage.world
+        return {
+            "bootstrap_servers": ",".join(machine.address for machine in world.brokers),
+            "request_timeout_ms": 3_000,
+            "default_api_timeout_ms": self._plan.patience_ms,
+            "tune_malloc": False,
+            "clock": self.process,
+            "chance": self.process.random,
+            "open_channel": opener(world, self.process),
+        }
+
+    def _consumer(self) -> AsyncConsumer | None:
+        if (member := self._plan.member) is None:
+            return None
+        consumer = AsyncConsumer(
+            group_id=GROUP_ID,
+            auto_offset_reset="earliest",
+            enable_auto_commit=False,
+            session_timeout_ms=member.session_timeout_ms,
+            max_poll_interval_ms=member.max_poll_interval_ms,
+            **self._options(),
+        )
+        consumer.subscribe([self._stage.plan.topics[0].name])
+        return consumer
+
+    async def _main(self) -> None:
+        producer = AsyncProducer(
+            transactional_id=self._plan.transactional_id,
+            transaction_timeout_ms=self._plan.timeout_ms,
+            linger_ms=5,
+            delivery_timeout_ms=self._plan.patience_ms,
+            max_block_ms=self._plan.patience_ms,
+            **self._options(),
+        )
+        consumer = self._consumer()
+        incarnation = self._ledger.new_producer(self._plan.transactional_id)
+        with suppress(MillstreamError):
+            await producer.start()
+            await producer.init_transactions()
+            incarnation.ready_s = self._ledger.now_s()
+            while not self._leaving:
+                await self._step(incarnation, producer, consumer)
+        for client in filter(None, (consumer, producer)):
+            with suppress(MillstreamError):
+                await client.close()
+        self.process.loop.call_in(0, self.process.kill)
+
+    async def _step(
+        self, incarnation: Incarnation, producer: AsyncProducer, consumer: AsyncConsumer | None
+    ) -> None:
+        """Run one transaction. Raises MillstreamError if the producer cannot continue."""
+        try:
+            await asyncio.sleep(self.process.random.expovariate(1 / self._plan.pause_s))
+            taken = await consumer.getmany(timeout_ms=300) if consumer is not None else {}
+            if taken or consumer is None:
+                transaction = self._ledger.begin(incarnation)
+                for place, records in taken.items():
+                    for record in records:
+                        transaction.inputs.append((tuple(place), record.offset))
+                        self._ledger.read(self.name, tuple(place), record.offset, record.value)
+                await self._run(transaction, producer, consumer)
+        except _Rollback:
+            self._stage.world.count("transactions_rolled_back")
+        except LogTruncatedError as error:
+            topic, _, number = error.details["partition"].rpartition("-")
+            place = TopicPartition(topic, int(number))
+            consumer.seek(place, int(error.details["truncated_offset"]))
+        except MillstreamError as error:
+            self._last_error = str(error)
+            self._stage.world.count(f"transaction_error_{error.code}")
+            if error.fatal:
+                raise
+            await asyncio.sleep(_RETRY_S)
+
+    async def _run(
+        self, transaction: Transaction, producer: AsyncProducer, consumer: AsyncConsumer | None
+    ) -> None:
+        ledger, plan, random = self._ledger, self._plan, self.process.random
+        try:
+            async with producer.transaction(consumer):
+                for _ in range(random.choice((1, 1, 2))):
+                    for write, value in self._stage.new_writes(transaction, plan, random):
+                        topic, partition = write.place
+                        receipt = await producer.send(
+                            topic, value, key=write.key, partition=partition
+                        )
+                        self.process.spawn(self._note(write, receipt))
+                    await asyncio.sleep(random.uniform(0, plan.work_s))
+                if consumer is not None and random.random() < 0.7:  # or else just before the commit
+                    await producer.send_offsets(consumer)
+                    await asyncio.sleep(random.uniform(0, plan.work_s))
+                if random.random() < plan.abort_share:
+                    raise _Rollback
+                ledger.commit_requested(transaction)
+        except MillstreamError as error:
+            if not error.indeterminate:
+                ledger.answered(transaction, committed=False)
+            raise
+        ledger.answered(transaction, committed=True)
+        self._stage.world.count("transactions_committed")
+
+    async def _note(self, write: Write, receipt: Any) -> None:
+        with suppress(MillstreamError):
+            self._ledger.acknowledged(write, (await receipt).offset)
