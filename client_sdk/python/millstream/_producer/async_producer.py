@@ -26,7 +26,7 @@ from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
 from millstream._producer.record_input import check_many
-from millstream._producer.transactions import Transactions
+from millstream._producer.transactions import Transactions, report_failed_abort
 
 
 class AsyncProducer(UnsupportedProducerNames):
@@ -289,6 +289,7 @@ class AsyncProducer(UnsupportedProducerNames):
             raise
         try:
             yield
+            self._transactions.check_end_of_block()
             if consumer is not None:
                 await self.send_offsets(consumer)
             await self.commit_transaction()
@@ -298,20 +299,20 @@ class AsyncProducer(UnsupportedProducerNames):
                     exit_timeout(error) or self._config.request_timeout_ms / 1000
                 )
             except MillstreamError as failure:
-                if failure.code != getattr(error, "code", None):
-                    error.add_note(f"while aborting the transaction: {failure}")
+                report_failed_abort(error, failure)
             raise
 
-    async def init_transactions(self) -> None:
+    async def init_transactions(self, timeout: float | None = None) -> None:
         """Fence earlier producers with this transactional.id, and abort their open transaction.
 
         The first transaction does this too. Call it before reading from a consumer, which would
         otherwise wait for the offsets that a crashed producer has left pending. Raises
         InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
         transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
+        ``timeout`` is in seconds, and defaults to default.api.timeout.ms.
         """
         self._client.check_usable()
-        await self._transactions.init()
+        await self._transactions.init(timeout)
 
     async def begin_transaction(self) -> None:
         """Open a transaction, which all records belong to until it is committed or aborted.

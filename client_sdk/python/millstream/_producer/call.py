@@ -25,7 +25,7 @@ class ProducerIdentity:
 class ProduceCall:
     """A request to one node. The responses for its batches may arrive separately, in any order."""
 
-    __slots__ = ("_producer", "bytes", "correlation_id", "entries", "node_id", "sent_ms", "waiting")
+    __slots__ = ("_producer", "bytes", "correlation_id", "node_id", "sent_ms", "waiting")
 
     def __init__(
         self, correlation_id: int, node_id: int, sent_ms: int, identity: ProducerIdentity
@@ -34,7 +34,6 @@ class ProduceCall:
         self.node_id = node_id
         self.sent_ms = sent_ms
         self.bytes = 0
-        self.entries: list[tuple[PartitionQueue, Batch]] = []
         # The batches without a response, by (topic id, partition).
         self.waiting: dict[tuple[bytes, int], tuple[PartitionQueue, Batch]] = {}
         self._producer = (identity.producer_id, identity.epoch)
@@ -44,7 +43,6 @@ class ProduceCall:
         key = (queue.topic.info.topic_id, queue.number)
         assert key not in self.waiting
         self.waiting[key] = (queue, batch)
-        self.entries.append((queue, batch))
         self.bytes += batch.bytes
 
     def encode(self, acks: int, timeout_ms: int, codec: int, transactional_id: str = "") -> bytes:

@@ -22,8 +22,10 @@ class Inputs:
     def attach(self, consumer: TransactionInput) -> None:
         """Add a consumer. Raises InvalidRequestError or InvalidConfigError."""
         if not hasattr(consumer, "_attach_to_producer"):
+            kind = type(consumer)
+            name = f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")
             raise InvalidRequestError(
-                f"expected a Consumer or an AsyncConsumer, not {type(consumer).__name__}"
+                f"expected a Consumer or an AsyncConsumer of the package millstream, not {name}"
             )
         if consumer not in self._consumers:
             consumer._attach_to_producer(self._last_abort)

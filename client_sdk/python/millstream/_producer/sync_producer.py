@@ -32,7 +32,7 @@ from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
 from millstream._producer.receipt import Flushed, Receipt, Receipts
 from millstream._producer.record_input import check_many
-from millstream._producer.transactions import Transactions
+from millstream._producer.transactions import Transactions, report_failed_abort
 
 
 class Producer(UnsupportedProducerNames):
@@ -315,6 +315,7 @@ class Producer(UnsupportedProducerNames):
             raise
         try:
             yield
+            self._transactions.check_end_of_block()
             if consumer is not None:
                 self.send_offsets(consumer)
             self.commit_transaction()
@@ -324,19 +325,19 @@ class Producer(UnsupportedProducerNames):
                     exit_timeout(error) or self._config.request_timeout_ms / 1000
                 )
             except MillstreamError as failure:
-                if failure.code != getattr(error, "code", None):
-                    error.add_note(f"while aborting the transaction: {failure}")
+                report_failed_abort(error, failure)
             raise
 
-    def init_transactions(self) -> None:
+    def init_transactions(self, timeout: float | None = None) -> None:
         """Fence earlier producers with this transactional.id, and abort their open transaction.
 
         The first transaction does this too. Call it before reading from a consumer, which would
         otherwise wait for the offsets that a crashed producer has left pending. Raises
         InvalidConfigError without a transactional.id, UnsupportedError if the cluster has no
         transactions, InvalidTransactionTimeoutError, PermissionDeniedError or TimedOutError.
+        ``timeout`` is in seconds, and defaults to default.api.timeout.ms.
         """
-        self._thread.run(self._transactions.init())
+        self._thread.run(self._transactions.init(timeout))
 
     def begin_transaction(self) -> None:
         """Open a transaction, which all records belong to until it is committed or aborted.
@@ -360,10 +361,10 @@ class Producer(UnsupportedProducerNames):
 
         self._send_offsets(take)
 
-    def _send_offsets(self, take: Callable[[], GroupOffsets]) -> None:
+    def _send_offsets(self, take: Callable[[], GroupOffsets], timeout: float | None = None) -> None:
         self._transactions.check_open()
         try:
-            self._thread.run(self._transactions.send_offsets(take()))
+            self._thread.run(self._transactions.send_offsets(take(), timeout))
         except BaseException as error:
             self._thread.call_soon(partial(self._transactions.fail, error))
             raise

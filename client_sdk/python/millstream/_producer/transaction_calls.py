@@ -17,7 +17,7 @@ _DETOUR_MS = 30_000
 
 
 class TransactionCalls:
-    """Each method retries for up to default.api.timeout.ms, and raises MillstreamError."""
+    """Each method retries for ``timeout_ms`` or default.api.timeout.ms. Raises MillstreamError."""
 
     def __init__(self, config: ProducerConfig, client: AsyncClient) -> None:
         self._config = config
@@ -26,7 +26,9 @@ class TransactionCalls:
         # The node that has failed to respond directly, and the time until which it is avoided.
         self._avoided: tuple[int | None, int] = None, 0
 
-    async def init(self, current: ProducerIdentity | None) -> ProducerIdentity:
+    async def init(
+        self, current: ProducerIdentity | None, timeout_ms: int | None = None
+    ) -> ProducerIdentity:
         """Take over the transactional id, or with ``current`` get a new epoch for it."""
         request = pb.InitTransactionsRequest(
             transactional_id=self._config.transactional_id,
@@ -34,7 +36,9 @@ class TransactionCalls:
             current=None if current is None else _as_message(current),
         )
         try:
-            response = await self._client.call(methods.INIT_TRANSACTIONS, request)
+            response = await self._client.call(
+                methods.INIT_TRANSACTIONS, request, timeout_ms=timeout_ms
+            )
         except UnsupportedError as error:
             raise UnsupportedError(
                 "transactions need Millstream 0.3 or later on every node, and metadata version 5: "
@@ -66,7 +70,9 @@ class TransactionCalls:
         response = await client.call(methods.END_TRANSACTION, request, address_of=address)
         return self._identity(response)
 
-    async def commit_offsets(self, identity: ProducerIdentity, offsets: GroupOffsets) -> None:
+    async def commit_offsets(
+        self, identity: ProducerIdentity, offsets: GroupOffsets, timeout_ms: int | None
+    ) -> None:
         """Add offsets to the transaction."""
         request = group_pb.CommitTransactionOffsetsRequest(
             group_id=offsets.group_id,
@@ -77,7 +83,7 @@ class TransactionCalls:
             member_epoch=offsets.member_epoch,
         )
         client = self._client
-        attempts = client.attempts(None)
+        attempts = client.attempts(timeout_ms)
         while True:
             left_ms = attempts.timeout_ms(client.now_ms(), self._config.default_api_timeout_ms)
             response = await client.call_group(

@@ -15,6 +15,7 @@ import enum
 from millstream._errors import (
     FencedMemberEpochError,
     InternalServerError,
+    InvalidProducerEpochError,
     InvalidProducerIdMappingError,
     InvalidTransactionStateError,
     MillstreamError,
@@ -63,6 +64,12 @@ class TransactionState:
     def may_send(self) -> bool:
         """True if queued batches and offsets may be sent."""
         return self.failure is None and self.phase in (Phase.OPEN, Phase.FLUSHING)
+
+    @property
+    def may_be_fenced(self) -> bool:
+        """True if a broker has rejected the epoch, which follows a timeout as well as a fencing."""
+        failure = self.failure
+        return failure is not None and isinstance(failure.__cause__, InvalidProducerEpochError)
 
     def check_send(self) -> None:
         """Raise an error unless the application may add records or offsets."""

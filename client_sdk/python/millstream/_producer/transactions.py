@@ -73,12 +73,15 @@ class Transactions:
             raise InvalidConfigError("transactions need the producer setting transactional.id")
         self._dispatcher.check()
 
-    async def init(self) -> None:
-        """Take over the transactional id, unless this producer already has."""
+    async def init(self, timeout: float | None = None) -> None:
+        """Take over the transactional id, unless this producer already has.
+
+        Without a timeout, the limit is default.api.timeout.ms.
+        """
         self.check()
         async with self._initializing:
             if not self._sender.identity.producer_id:
-                self._sender.identity = await self._calls.init(None)
+                self._sender.identity = await self._calls.init(None, _milliseconds(timeout))
 
     async def begin(self) -> None:
         """Open a transaction, after the previous one has ended."""
@@ -95,8 +98,11 @@ class Transactions:
         self._sending_offsets = asyncio.Lock()
         state.phase = Phase.OPEN
 
-    async def send_offsets(self, offsets: GroupOffsets) -> None:
-        """Add offsets to the open transaction. A failure dooms the transaction."""
+    async def send_offsets(self, offsets: GroupOffsets, timeout: float | None = None) -> None:
+        """Add offsets to the open transaction. A failure dooms the transaction.
+
+        Without a timeout, the limit is default.api.timeout.ms.
+        """
         self.check_open()
         if not offsets.offsets:
             return
@@ -104,7 +110,7 @@ class Transactions:
         self._state.is_used = True
         async with self._sending_offsets:
             try:
-                await self._calls.commit_offsets(identity, offsets)
+                await self._calls.commit_offsets(identity, offsets, _milliseconds(timeout))
                 # The consumer may have looked up its position before these offsets were pending,
                 # and would then deliver their records again.
                 if offsets.was_reassigned():
@@ -124,6 +130,15 @@ class Transactions:
         """Raise an error unless the application may add offsets. This is thread-safe."""
         self.check()
         self._state.check_send()
+
+    def check_end_of_block(self) -> None:
+        """Raise an error if a ``with`` block's transaction has ended early. This is thread-safe."""
+        self.check()
+        if not self.in_progress:
+            raise InvalidTransactionStateError(
+                "the transaction was committed or aborted before the end of its with block; leave "
+                "the block to commit it, or raise an exception to abort it"
+            )
 
     def fail(self, error: BaseException) -> BaseException:
         """Doom the transaction because offsets are missing, and return the error to raise."""
@@ -146,7 +161,9 @@ class Transactions:
     async def commit(self, timeout: float | None) -> None:
         """Commit the open transaction, or keep waiting for an earlier call's commit."""
         if self._commit is None:
-            self.check_open()
+            self.check()
+            if not (self._state.phase is Phase.OPEN and self._state.may_be_fenced):
+                self._state.check_send()
             self._state.phase = Phase.FLUSHING
             for queue in tuple(self._accumulator.active):
                 self._accumulator.close_drafts(queue)
@@ -163,6 +180,8 @@ class Transactions:
         async with self._sending_offsets:
             while state.may_send and self._sender.pending():
                 await self._dispatcher.flush(None)
+        if state.may_be_fenced:
+            await self._detect_fencing()
         if self._sender.fatal is not None:
             return self._sender.fatal
         if not state.may_send:
@@ -175,6 +194,19 @@ class Transactions:
             return self._commit_failed(error)
         state.reset()
         return None
+
+    async def _detect_fencing(self) -> None:
+        """Ask the coordinator why a broker has rejected the epoch, by aborting the transaction.
+
+        The application's own abort is then a retry, which has the same result.
+        """
+        try:
+            await self._calls.end(self._sender.identity, commit=False)
+        except ProducerFencedError as error:
+            error.indeterminate = False  # No commit was requested.
+            self._sender.fail_all(error)
+        except MillstreamError as error:
+            self._last_error = error
 
     def _commit_failed(self, error: MillstreamError) -> MillstreamError:
         self._state.phase = Phase.OPEN
@@ -252,7 +284,8 @@ class Transactions:
         limit_s = self._config.request_timeout_ms / 1000
         try:
             if self.in_progress and self._sender.fatal is None and not self._dispatcher.closed:
-                if self._state.phase is Phase.OPEN and self._state.is_used:
+                has_content = self._state.is_used or self._sender.pending()
+                if self._state.phase in (Phase.OPEN, Phase.FLUSHING) and has_content:
                     _log.warning("the producer is closing with an open transaction; aborting it")
                 with suppress(MillstreamError):
                     await self.abort(limit_s if timeout is None else min(timeout, limit_s))
@@ -312,3 +345,18 @@ class Transactions:
                 f"the producer was closed during the {verb}", indeterminate=True
             )
         return task.result()
+
+
+def report_failed_abort(error: BaseException, failure: MillstreamError) -> None:
+    """Add an abort's failure to the error that leaves a ``with`` block.
+
+    Raises the failure instead if the error promises that the producer can continue, and it cannot.
+    """
+    if failure.fatal and isinstance(error, TransactionAbortedError):
+        raise copy_of(failure, indeterminate=False) from error
+    if failure.code != getattr(error, "code", None):
+        error.add_note(f"while aborting the transaction: {failure}")
+
+
+def _milliseconds(timeout: float | None) -> int | None:
+    return None if timeout is None else int(timeout * 1000)

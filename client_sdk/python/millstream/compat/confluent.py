@@ -294,10 +294,10 @@ class Producer:
     def init_transactions(self, timeout: float = -1) -> None:
         """Fence earlier producers with this transactional.id.
 
-        The time limit is default.api.timeout.ms instead of ``timeout``.
+        With a negative timeout, the limit is default.api.timeout.ms.
         """
         with _as_kafka():
-            self._client.init_transactions()
+            self._client.init_transactions(_s(timeout))
 
     def begin_transaction(self) -> None:
         """Open a transaction."""
@@ -309,16 +309,20 @@ class Producer:
     ) -> None:
         """Commit offsets together with the transaction. Negative offsets are ignored.
 
-        ``group_metadata`` is the result of ``Consumer.consumer_group_metadata``. The time limit is
-        default.api.timeout.ms instead of ``timeout``.
+        ``group_metadata`` is the result of ``Consumer.consumer_group_metadata``. With a negative
+        timeout, the limit is default.api.timeout.ms. A timeout requires an abort.
         """
+        if not isinstance(group_metadata, Consumer):
+            raise TypeError("group_metadata must be the result of consumer_group_metadata()")
         offsets = {
             one.place: OffsetAndMetadata(one.offset, one.metadata or "")
             for one in positions
             if one.offset >= 0
         }
         with _as_kafka():
-            self._client._send_offsets(lambda: group_metadata._client._group_offsets(offsets))
+            self._client._send_offsets(
+                lambda: group_metadata._client._group_offsets(offsets), _s(timeout)
+            )
 
     def commit_transaction(self, timeout: float = -1) -> None:
         """Deliver the transaction's records, and commit it."""

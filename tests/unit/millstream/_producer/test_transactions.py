@@ -15,6 +15,7 @@ from millstream import (
     Admin,
     AsyncConsumer,
     AsyncProducer,
+    ClientClosedError,
     Consumer,
     InvalidConfigError,
     InvalidProducerIdMappingError,
@@ -239,21 +240,44 @@ def test_a_send_of_another_thread_is_committed_or_fails(world: World) -> None:
     assert world.output() == sorted(delivered)
 
 
-@pytest.mark.parametrize("sends_again", [False, True])
-def test_a_second_producer_fences_the_first(world: World, sends_again: bool) -> None:
+@pytest.mark.parametrize("partition", [None, 0, 1])
+def test_a_second_producer_fences_the_first(world: World, partition: int | None) -> None:
     with world.producer() as first, world.producer() as second:
         first.begin_transaction()
         first.send_and_wait(world.sink, b"zombie", partition=0)
         with second.transaction():
-            second.send(world.sink, b"successor")
-        if sends_again:
-            first.send(world.sink, b"zombie", partition=1)
+            second.send(world.sink, b"successor", partition=0)
+        if partition is not None:
+            assert first.send(world.sink, b"zombie", partition=partition).exception()
         with pytest.raises(ProducerFencedError) as raised:
             first.commit_transaction()
         assert (raised.value.fatal, raised.value.indeterminate) == (True, False)
         with pytest.raises(ProducerFencedError):
             first.begin_transaction()
     assert world.output() == [b"successor"]
+
+
+def test_a_block_reports_a_fencing_that_a_send_has_noticed(world: World) -> None:
+    with (  # noqa: PT012
+        world.producer() as first,
+        world.producer() as second,
+        pytest.raises(ProducerFencedError),
+        first.transaction(),
+    ):
+        first.send_and_wait(world.sink, b"zombie", partition=0)
+        second.init_transactions()
+        first.send_and_wait(world.sink, b"zombie", partition=0)
+    assert world.output() == []
+
+
+@pytest.mark.parametrize("method", ["commit_transaction", "abort_transaction"])
+def test_ending_a_transaction_inside_its_block_is_explained(world: World, method: str) -> None:
+    with (
+        world.producer() as producer,
+        pytest.raises(InvalidTransactionStateError, match="before the end of its with block"),
+        producer.transaction(),
+    ):
+        getattr(producer, method)()
 
 
 @pytest.mark.parametrize("partition", [None, 0, 1])
@@ -330,6 +354,36 @@ def test_closing_aborts_the_open_transaction(world: World) -> None:
         producer.begin_transaction()
         producer.send_and_wait(world.sink, b"open")
     assert world.output() == []
+
+
+def test_closing_warns_about_a_transaction_whose_records_are_still_buffered(
+    world: World, caplog: pytest.LogCaptureFixture
+) -> None:
+    with world.producer(linger_ms=3_600_000, delivery_timeout_ms=7_200_000) as producer:
+        producer.begin_transaction()
+        producer.send(world.sink, b"forgotten")
+    assert "closing with an open transaction" in caplog.text
+
+
+def test_closing_inside_a_block_aborts_and_rewinds(world: World) -> None:
+    world.feed(b"a")
+    with world.producer() as producer, world.consumer() as consumer:
+        with pytest.raises(ClientClosedError), producer.transaction(consumer):  # noqa: PT012
+            producer.send_and_wait(world.sink, consumer.getone().value)
+            producer.close()
+        assert values(consumer.consume(1, LIMIT_S)) == [b"a"]
+    assert world.output() == []
+
+
+def test_closing_the_consumer_inside_a_block_aborts(world: World) -> None:
+    world.feed(b"a")
+    with world.producer() as producer, world.consumer() as consumer:
+        with pytest.raises(ClientClosedError), producer.transaction(consumer):  # noqa: PT012
+            producer.send_and_wait(world.sink, consumer.getone().value)
+            consumer.close()
+        with producer.transaction():
+            producer.send(world.sink, b"next")
+    assert world.output() == [b"next"]
 
 
 def test_the_exit_aborts_the_open_transaction_and_a_forked_child_does_not(world: World) -> None:
@@ -662,11 +716,15 @@ def test_the_methods_of_confluent_kafka_work(world: World) -> None:
         confluent.Consumer({**servers, **reading}) as consumer,
     ):
         consumer.subscribe([world.source])
-        producer.init_transactions()
+        with pytest.raises(confluent.KafkaException, match="TIMED_OUT"):
+            producer.init_transactions(0)
+        producer.init_transactions(LIMIT_S)
         producer.begin_transaction()
         producer.produce(world.sink, consumer.poll(LIMIT_S).value())
         positions = consumer.position(consumer.assignment())
-        producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata())
+        with pytest.raises(TypeError, match="consumer_group_metadata"):
+            producer.send_offsets_to_transaction(positions, world.id)
+        producer.send_offsets_to_transaction(positions, consumer.consumer_group_metadata(), LIMIT_S)
         producer.commit_transaction()
         world.wait_for_state("complete_commit")
         assert [one.offset for one in consumer.committed(positions)] == [1, 0]
