@@ -29,7 +29,7 @@ func (c *consumer) lookUpPositions(clock *alarm) {
 }
 
 func (c *consumer) askGroup(cursors []*cursor) {
-	request := &pb.FetchOffsetsRequest{GroupId: c.cluster.group, Partitions: byTopic(cursors)}
+	request := &pb.FetchOffsetsRequest{GroupId: c.cluster.group, Partitions: byTopic(cursors), RequireStable: true}
 	var response pb.FetchOffsetsResponse
 	c.ask(cursors, pb.GroupCoordinatorService_FetchOffsets_FullMethodName, request, &response, func(_ int, p *cursor) {
 		for _, stored := range response.Offsets {

@@ -11,7 +11,7 @@ from zlib import crc32
 import grpc
 import pytest
 
-from millstream import TopicPartition
+from millstream import Consumer, Producer, TopicPartition
 from millstream.record import CODEC_NUMBERS, build_batch, decompress, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
@@ -203,6 +203,53 @@ def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
     driver = stage.driver().consumer(compacted_topic, group_id=group)
     assert values(driver.read(1)) == [b"1"]
     poll_until(lambda: driver.ask("commit") == {} and committed(stage, group) == 3, driver)
+
+
+def test_skips_aborted_transactions_and_commits_past_their_markers(stage):
+    topic = stage.topic()
+    with Producer(bootstrap_servers=stage.address, transactional_id=topic) as producer:
+        for value in numbers(4):
+            producer.begin_transaction()
+            producer.send_and_wait(topic, value)
+            (producer.abort_transaction if int(value) % 2 else producer.commit_transaction)()
+    driver = stage.driver().consumer(topic, group_id=topic)
+    assert values(driver.read(2)) == [b"0", b"2"]
+    poll_until(lambda: driver.ask("commit") == {} and committed(stage, topic) == 8, driver)
+
+
+def test_reads_past_an_open_transaction_only_after_its_commit(stage):
+    topic = stage.topic(2)
+    keys = {"bootstrap_servers": stage.address}
+    with (
+        Producer(**keys) as plain,
+        Producer(transactional_id=topic, transaction_timeout_ms=600_000, **keys) as producer,
+    ):
+        plain.send_and_wait(topic, b"before", partition=0)
+        with producer.transaction():
+            producer.send_and_wait(topic, b"open", partition=0)
+            plain.send_and_wait(topic, b"after", partition=0)
+            driver = stage.driver().consumer(topic, group_id=topic)
+            assert values(driver.read(1)) == [b"before"]
+            plain.send_and_wait(topic, b"elsewhere", partition=1)
+            assert values(driver.read(1)) == [b"elsewhere"]
+    assert values(driver.read(2)) == [b"open", b"after"]
+
+
+def test_waits_for_the_offsets_of_an_open_transaction(stage, relay):
+    topic, requests = stage.topic(), []
+    relay.on_request["FetchOffsets"] = requests.append
+    driver = stage.driver().producer()
+    driver.deliver(numbered(topic, 3))
+    keys = {"bootstrap_servers": stage.address}
+    with (
+        Producer(transactional_id=topic, transaction_timeout_ms=600_000, **keys) as producer,
+        Consumer(group_id=topic, enable_auto_commit=False, **keys) as consumer,
+        producer.transaction(),
+    ):
+        producer.send_offsets(consumer, {TopicPartition(topic, 0): 2})
+        driver.consumer(topic, group_id=topic)
+        poll_until(lambda: len(requests) > 1, driver)
+    assert values(driver.read(1)) == [b"2"]
 
 
 def test_leaves_its_group_and_reports_why_when_it_does_not_poll(stage, relay):

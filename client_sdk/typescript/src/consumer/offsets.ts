@@ -40,7 +40,7 @@ export async function fetchCommitted(
 ): Promise<Position | undefined> {
   const partitions = [{ topic, topicId, partitions: [partition] }];
   const { offsets } = await cluster.brokers.request(ANY_BROKER, signal, ({ groups }, options) =>
-    groups.fetchOffsets({ groupId, partitions }, options),
+    groups.fetchOffsets({ groupId, partitions, requireStable: true }, options),
   );
   return offsets[0];
 }

@@ -1,5 +1,7 @@
 package dev.millstream;
 
+import dev.millstream.v1.IsolationLevel;
+
 /** The keys of a consumer. */
 final class ConsumerConfig extends ClientConfig {
   final String groupId;
@@ -14,6 +16,7 @@ final class ConsumerConfig extends ClientConfig {
   final int pollIntervalMs;
   final int pollRecords;
   final int fetchBytes;
+  final IsolationLevel isolationLevel;
 
   ConsumerConfig(ConfigKeys keys) {
     super(keys);
@@ -29,7 +32,12 @@ final class ConsumerConfig extends ClientConfig {
     pollIntervalMs = keys.number("max.poll.interval.ms", 300_000, 1_000);
     pollRecords = keys.number("max.poll.records", 500, 1);
     fetchBytes = keys.number("fetch.max.bytes", 16 << 20, 1024);
-    keys.choice("isolation.level", "read_uncommitted", "read_committed");
+    // Brokers treat an unspecified level as read_committed.
+    isolationLevel =
+        keys.choice("isolation.level", "read_committed", "read_uncommitted")
+                .equals("read_committed")
+            ? IsolationLevel.ISOLATION_LEVEL_UNSPECIFIED
+            : IsolationLevel.ISOLATION_LEVEL_READ_UNCOMMITTED;
     keys.refuseUnread("consumer");
   }
 

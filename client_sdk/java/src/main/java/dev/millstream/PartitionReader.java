@@ -175,7 +175,10 @@ final class PartitionReader {
     }
     if (needsCommitted) {
       var request =
-          FetchOffsetsRequest.newBuilder().setGroupId(config.groupId).addPartitions(toWire());
+          FetchOffsetsRequest.newBuilder()
+              .setGroupId(config.groupId)
+              .addPartitions(toWire())
+              .setRequireStable(true);
       lookup =
           brokers.call(
               brokers.any(),
@@ -268,7 +271,10 @@ final class PartitionReader {
         brokers.call(
             address,
             BrokerServiceGrpc.getListOffsetsMethod(),
-            ListOffsetsRequest.newBuilder().addQueries(query).build(),
+            ListOffsetsRequest.newBuilder()
+                .addQueries(query)
+                .setIsolationLevel(config.isolationLevel)
+                .build(),
             answered,
             this::failed);
   }
@@ -281,6 +287,7 @@ final class PartitionReader {
             .addPartitions(name.partition())
             .setTopicId(topicId)
             .setStart(next())
+            .setIsolationLevel(config.isolationLevel)
             .setReportGaps(true);
     if (lastEpoch != null) {
       request.setLastEpoch(lastEpoch);
