@@ -11,7 +11,7 @@ import yaml
 from tools.figures import ROOT
 from tools.shippers.sources import LogFile, PodFiles, Source, SyslogPort
 
-COLLECTOR, FLUENT_BIT, RSYSLOG = "otelcol-contrib", "fluent-bit", "rsyslogd"
+COLLECTOR, FLUENT_BIT, RSYSLOG, SYSLOG_NG = "otelcol-contrib", "fluent-bit", "rsyslogd", "syslog-ng"
 _FILES = ROOT / "deploy" / "shippers"
 _EXPORTER = _FILES / "otel-collector" / "millstream.yaml"
 _GRPC_COMPRESSIONS = ("none", "gzip", "snappy", "zstd")
@@ -28,6 +28,8 @@ class Recipe:
     # The ordinary lines in each phase. The default exceeds Fluent Bit's default batch size, and
     # the part of rsyslog's queue that stays in memory.
     count: int = 1500
+    # Whether the program exits after SIGTERM while the node is down. If not, it is killed.
+    exits_in_outage: bool = True
 
 
 def _collector_arguments(receiver: str, *changes: object) -> list[str]:
@@ -82,10 +84,25 @@ def _rsyslog(folder: Path, port: int) -> tuple[list[str], Source]:
     return ["-n", "-iNONE", "-f", str(main)], SyslogPort(port)
 
 
+def _syslog_ng(folder: Path, port: int) -> tuple[list[str], Source]:
+    """Write a main configuration, and keep syslog-ng's own files out of the system's folders."""
+    main = folder / "syslog-ng.conf"
+    main.write_text(
+        "@version: 3.38\n"
+        "options { keep-hostname(yes); use-dns(no); };\n"
+        f'@include "{_FILES}/syslog-ng/millstream.conf"\n'
+        f'source s_tcp {{ network(ip("127.0.0.1") port({port}) flags(syslog-protocol)); }};\n'
+        "log { source(s_tcp); destination(d_millstream); };\n"
+    )
+    files = [f"--{name}={folder / name}" for name in ("persist-file", "pidfile", "control")]
+    return ["--foreground", "--stderr", "--no-caps", f"--cfgfile={main}", *files], SyslogPort(port)
+
+
 RECIPES = {
     "fluent-bit-files": Recipe(FLUENT_BIT, partial(_fluent_bit, "files.yaml", LogFile)),
     "fluent-bit-pods": Recipe(FLUENT_BIT, partial(_fluent_bit, "pods.yaml", PodFiles)),
     "rsyslog": Recipe(RSYSLOG, _rsyslog),
+    "syslog-ng": Recipe(SYSLOG_NG, _syslog_ng, exits_in_outage=False),
     "collector-files": Recipe(COLLECTOR, partial(_collector_files, LogFile)),
     "collector-pods": Recipe(COLLECTOR, partial(_collector_files, PodFiles)),
     "collector-syslog": Recipe(COLLECTOR, _collector_syslog),

@@ -15,6 +15,8 @@ from tools.shippers.recipes import Recipe
 from tools.shippers.sources import SERVICE, PodFiles
 
 _STOP_TIMEOUT_S = 60.0
+# The time between SIGTERM and SIGKILL for a shipper that is not expected to exit.
+_KILL_DELAY_S = 5.0
 
 # Returns the parsed records that match a query.
 Search = Callable[[str], list[dict[str, Any]]]
@@ -28,6 +30,7 @@ class Shipper:
         self.name = name
         self.lines: list[Line] = []
         self._count = recipe.count
+        self._must_exit = recipe.exits_in_outage
         (folder / "state").mkdir(parents=True)
         arguments, self.source = recipe.prepare(folder, port)
         self._command = [program, *arguments]
@@ -65,9 +68,10 @@ class Shipper:
         if self._process is None:
             return
         try:
-            self._process.wait(_STOP_TIMEOUT_S)
+            self._process.wait(_STOP_TIMEOUT_S if self._must_exit else _KILL_DELAY_S)
         except subprocess.TimeoutExpired:
-            self._failures.append("the shipper did not exit after SIGTERM")
+            if self._must_exit:
+                self._failures.append("the shipper did not exit after SIGTERM")
             self._process.kill()
             self._process.wait()
 
