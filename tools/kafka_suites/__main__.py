@@ -11,6 +11,8 @@ Other variables:
 - PROGRAMS: a folder in which to keep the downloads for the next run.
 - PYTEST_ADDOPTS: options for pytest.
 - KGO_TEST_RECORDS: the number of records in franz-go's tests.
+- KGO_TESTS: the names of the franz-go tests to run, with commas between them.
+- KGO_TEST_CHAOS: if 1, the connections of TestGroupETL and TestTxnEtl fail about once a second.
 """
 
 import os

@@ -17,6 +17,7 @@ from pathlib import Path
 from tests.kafka.single_node import single_node
 from tools.benchmarks.peers.install import program, run
 from tools.figures import progress
+from tools.kafka_suites.franz_go_chaos import CLOSED_LINE, add_chaos
 from tools.kafka_suites.reruns import run_with_reruns
 
 MODULE = "github.com/twmb/franz-go"
@@ -43,9 +44,22 @@ class FranzGo:
         if unknown := listed.keys() - tests:
             raise ValueError(f"left_out.toml lists tests that do not exist: {sorted(unknown)}")
         chosen = sorted(one for one in tests if one not in listed or "fails_with" in listed[one])
-        return run_with_reruns(partial(self._run_once, source, chosen), folder)
+        chosen = selected(chosen, os.environ.get("KGO_TESTS", ""))
+        if has_chaos := os.environ.get("KGO_TEST_CHAOS") == "1":
+            source = writable_copy(source, folder / "source")
+            add_chaos(source / _PACKAGE)
+        closed = []
+        result = run_with_reruns(partial(self._run_once, source, chosen, closed), folder)
+        if has_chaos:
+            result["closed_connections"] = sum(closed)
+            if not any(closed):
+                progress("KGO_TEST_CHAOS is set, but no connection was closed.")
+                result["exit_code"] = 1
+        return result
 
-    def _run_once(self, source, tests, folder, only):
+    def _run_once(self, source, tests, closed, folder, only):
+        """Return each test's outcome, and append to ``closed`` how many connections the chaos mode
+        closed."""
         chosen, listed = only or tests, _listed()
         command = [
             program("go"),
@@ -60,6 +74,7 @@ class FranzGo:
             done = subprocess.run(
                 command, cwd=source, env=environment, stdout=subprocess.PIPE, text=True
             )
+        closed.append(done.stdout.count(CLOSED_LINE))
         results, output = read_events(done.stdout.splitlines())
         outcomes = {}
         for name in chosen:
@@ -81,9 +96,26 @@ def download(module, version):
     return Path(json.loads(said[said.index("{") :])["Dir"])
 
 
+def writable_copy(module, folder):
+    """Copy a module from Go's module cache, which is read-only, and return the new folder."""
+    shutil.copytree(module, folder, copy_function=shutil.copyfile)
+    for path, _, _ in os.walk(folder):
+        Path(path).chmod(0o700)
+    return folder
+
+
+def selected(tests, names):
+    """Return the tests in a comma-separated list of names, or all tests if it is empty. Raises
+    ValueError for an unknown name."""
+    wanted = names.split(",") if names else tests
+    if unknown := set(wanted) - set(tests):
+        raise ValueError(f"KGO_TESTS: unknown {', '.join(unknown)}; known: {', '.join(tests)}")
+    return wanted
+
+
 def _listed():
-    entries = tomllib.loads(Path(__file__).with_name("left_out.toml").read_text())["franz-go"]
-    return {name: entry for entry in entries for name in entry["tests"]}
+    entries = tomllib.loads(Path(__file__).with_name("left_out.toml").read_text())
+    return {name: entry for entry in entries.get("franz-go", []) for name in entry["tests"]}
 
 
 def broker_tests(sources):

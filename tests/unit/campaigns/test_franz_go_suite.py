@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tools.kafka_suites.franz_go import broker_tests, outcome, read_events
+from tools.kafka_suites.franz_go import broker_tests, outcome, read_events, selected
+from tools.kafka_suites.franz_go_chaos import add_chaos
 
 
 def test_only_tests_with_a_client_for_the_broker_are_chosen():
@@ -39,3 +40,16 @@ def test_a_subtest_adds_its_output_to_its_test_but_not_its_result():
 )
 def test_a_test_must_pass_or_fail_with_the_listed_words(result, entry, expected):
     assert outcome(result, "it said so", entry) == expected
+
+
+def test_the_named_tests_are_selected_and_an_unknown_name_is_rejected():
+    assert selected(["TestA", "TestB"], "") == ["TestA", "TestB"]
+    assert selected(["TestA", "TestB"], "TestB") == ["TestB"]
+    with pytest.raises(ValueError, match="unknown TestC"):
+        selected(["TestA", "TestB"], "TestB,TestC")
+
+
+def test_chaos_is_rejected_if_a_client_of_the_transaction_test_would_not_get_it(tmp_path):
+    (tmp_path / "txn_test.go").write_text('TransactionalID("p"+randsha()),\nTransactionalID(id),')
+    with pytest.raises(ValueError, match=r"does not contain TransactionalID\(txid\)"):
+        add_chaos(tmp_path)

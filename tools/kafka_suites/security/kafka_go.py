@@ -6,13 +6,12 @@ replaces it. Before raising the version, read these tests for other addresses th
 
 import os
 import secrets
-import shutil
 import subprocess
 from pathlib import Path
 
 from tests.kafka.single_node import single_node
 from tools.benchmarks.peers.install import program
-from tools.kafka_suites.franz_go import FranzGo, download, read_events
+from tools.kafka_suites.franz_go import FranzGo, download, read_events, writable_copy
 from tools.kafka_suites.security.checks import summary
 
 _TESTS = (
@@ -32,14 +31,8 @@ class KafkaGo:
 
     def run(self, programs: Path, folder: Path) -> dict[str, int]:
         """Raises NotInstalledError."""
-        source = folder / "source"
-        shutil.copytree(
-            download("github.com/segmentio/kafka-go", self.version),
-            source,
-            copy_function=shutil.copyfile,
-        )
-        for path, _, _ in os.walk(source):
-            Path(path).chmod(0o700)  # Go's module cache is read-only
+        module = download("github.com/segmentio/kafka-go", self.version)
+        source = writable_copy(module, folder / "source")
         helper = source / "client_test.go"
         before, after = helper.read_text().split(_FIXED_CLIENT)
         options = ["-json", "-count=1", "-vet=off", "-mod=mod", f"-run=^({'|'.join(_TESTS)})$"]
