@@ -1,5 +1,6 @@
 """The simulator's checks report real violations, and nothing else."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,8 @@ from millstream.record.batch import frame
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_server.broker.replicas.partition import Role
+from millstream_server.storage.model.producers import ProducerState, ProducerTable, TransactionStart
+from millstream_server.storage.model.unstable import UnstableTransactions
 from tests.checker.history import History
 from tests.fakes.fetch_broker import stored_batch
 from tests.fakes.memory_files import MemoryFiles
@@ -157,6 +160,7 @@ class Brokers:
         )
         self.states.append(state)
         log = SimpleNamespace(failure=None, start_offset=0, end_offset=2)
+        log.config, log.generation = SimpleNamespace(compacted=False), 0
         self.logs.append(log)
         recovery = SimpleNamespace(damaged_logs=0)
         return SimpleNamespace(
@@ -207,6 +211,26 @@ def test_what_concerns_all_has_all_looked_at(what: str) -> None:
         one.invariants.acknowledge(("t", 0), 1)
     with pytest.raises(Violation, match="hw-beyond-leo"):
         one.event(None if what == "simulator" else 0)
+
+
+@pytest.mark.parametrize("unlike", [None, "compacted", "open", "truncated", "outside the ISR"])
+def test_the_high_watermark_may_go_back_only_to_drop_an_open_transaction(unlike: str) -> None:
+    two = Brokers()
+    state, log = two.states[0], two.logs[0]
+    isr = (1, 2) if unlike == "outside the ISR" else (2,)
+    two.decisions.newest = image(1, PartitionState(0, 2, 0, 9, (1, 2), isr, min_isr=1))
+    state.node_id, state.high_watermark, log.synced_end_offset = 1, 2, 2
+    log.config.compacted = unlike != "compacted"
+    log.producers = ProducerTable()
+    if unlike != "open":
+        log.producers.put(7, ProducerState(0, (), TransactionStart(1, 0)))
+    log.unstable = UnstableTransactions(log.producers)
+    two.invariants.look()
+    state.high_watermark = 1
+    if unlike != "truncated":
+        log.generation = log.end_offset = 1
+    with pytest.raises(Violation, match="hw-back") if unlike else nullcontext():
+        two.invariants.look()
 
 
 class OneLog:

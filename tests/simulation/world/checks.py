@@ -63,6 +63,9 @@ class Invariants:
         # (process, key) → (leader epoch, high watermark).
         self._marks: dict[tuple[str, LogKey], tuple[int, int]] = {}
         self._known: dict[tuple[str, LogKey], Any] = {}
+        # (process, key, log generation) → the start of the oldest open transaction on a follower of
+        # a compacted log, or None.
+        self._open_starts: dict[tuple[str, LogKey, int], int | None] = {}
         # Every batch that was ever below a high watermark: key → base offset → batch.
         self._committed: dict[LogKey, dict[int, StoredBatch]] = {}
         # Every batch by (key, base offset, leader epoch).
@@ -229,6 +232,10 @@ class Invariants:
         if log.start_offset:
             place = (state.topic, key[1])
             self.start_offsets[place] = max(log.start_offset, self.start_offsets.get(place, 0))
+        if state.role is Role.FOLLOWING and log.config.compacted:
+            states = log.producers.transactional() if log.unstable.starts else ()
+            starts = (one.open.start_offset for one in states if one.open)
+            self._open_starts[name, key, log.generation] = min(starts, default=None)
         mark = (state.leader_epoch, state.high_watermark)
         before = self._marks.get((name, key))
         if before == mark and state.role is not Role.LEADING:
@@ -246,12 +253,21 @@ class Invariants:
             # A restarted log restarts again if the leader's log starts within a batch.
             empty = log.start_offset == log.end_offset == mark[1]
             back = before[0] == mark[0] and mark[1] < before[1] and not empty
-            # A follower behind the leader's compaction replicates its open transactions again.
-            back = back and not (state.role is Role.FOLLOWING and log.config.compacted)
+            back = back and not self._has_dropped_open_transaction(name, key, replica)
             if back and same and key not in self.excused:
                 raise Violation("hw-back", f"{name}: {before} then {state}")
         if state.role is Role.LEADING:
             self._look_at_leader(machine, key, state)
+
+    def _has_dropped_open_transaction(self, name: str, key: LogKey, replica: Any) -> bool:
+        """Return True if a follower that cannot be elected has just truncated an open transaction
+        from a compacted log. It does so when the leader may have removed the marker."""
+        state, log = replica.state, replica.log
+        start = self._open_starts.get((name, key, log.generation - 1))
+        if start is None or not state.high_watermark == log.end_offset <= start:
+            return False
+        newest = self._newest and self._newest.partition(*key)
+        return not newest or state.node_id not in (*newest.isr, *newest.elr)
 
     def _look_at_leader(self, machine: BrokerMachine, key: LogKey, state: Any) -> None:
         leader = self._leaders.setdefault((key, state.leader_epoch), machine.node_id)
