@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import (
@@ -110,11 +110,11 @@ class Reader:
         return replica.state.high_watermark
 
     def aborted(self, replica: Replica, start_offset: int, end_offset: int) -> Sequence[Aborted]:
-        """Return the aborted transactions that overlap a range below the last stable offset. Any
-        thread."""
+        """Return the aborted transactions that overlap a range below the last stable offset, for a
+        search that reads the range afterwards. Any thread."""
         log = replica.log
         aborted = log.aborted_between(start_offset, end_offset)
-        # Retention also removes transactions from the index, even if their batches were just read.
+        # Retention removes transactions from the index while their file can still be read.
         if start_offset < log.start_offset:
             raise OffsetOutOfRangeError(start_offset, log.start_offset, end_offset)
         return aborted
@@ -172,6 +172,7 @@ class Reader:
         if (
             count
             and offset > log.start_offset
+            and log.producers.has_marker_from(offset)
             and self.readable_bytes(replica, isolation, offset) < _COUNTED_BYTES_MAX
         ):
             job = partial(self._count_back, replica, isolation, count, latest_offset)
@@ -243,12 +244,10 @@ class Reader:
         is true, the checksums are verified. With read_committed, placeholders replace the aborted
         batches. Any thread."""
         run = self._read_stored(replica, isolation, offset, bytes_max, stop_offset, verified)
-        if isolation is READ_UNCOMMITTED or not run.data:
-            return run
-        if not (aborted := self.aborted(replica, offset, run.next_offset)):
+        if not run.aborted:
             return run
         try:
-            data = AbortedBatches(aborted).hidden_in(run.data)
+            data = AbortedBatches(run.aborted).hidden_in(run.data)
         except CorruptBatchError:
             raise_corruption(replica.log, run)
         return replace(run, data=data, stored_bytes=len(run.data))
@@ -263,10 +262,17 @@ class Reader:
         verified: bool = True,
     ) -> Run:
         log, end_offset = replica.log, self.end_offset(replica, isolation)
+        # Retention and compaction may replace the index during the read. This one is complete below
+        # the end offset, and keeps the transactions of every batch that the read can still find.
+        index = log.aborted
         run = read_run(log, offset, bytes_max, min(end_offset, stop_offset), verified=verified)
         if not run.data and stop_offset < end_offset:
             run = read_run(log, offset, 1, end_offset, verified=verified)
-        return of_one_timestamp_type(run) if replica.settings.was_retyped else run
+        if replica.settings.was_retyped:
+            run = of_one_timestamp_type(run)
+        if isolation is READ_COMMITTED and (aborted := index.between(offset, run.next_offset)):
+            return replace(run, aborted=aborted)
+        return run
 
     def converts_quickly(self, replica: Replica, run: Run) -> bool:
         """Return True if ``to_columnar`` is fast enough for the event loop. Any thread."""
@@ -284,10 +290,10 @@ class Reader:
         run = self._read_stored(replica, isolation, offset, bytes_max)
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
-            return self._with_aborted(replica, isolation, run, pieces, run.next_offset)
+            return self._with_aborted(run, pieces, run.next_offset)
         conversions = self._context.conversions
         if may_convert and has_records(run) and conversions.is_quick(replica, run, for_kafka=True):
-            return self._with_aborted(replica, isolation, run, *conversions.for_kafka(replica, run))
+            return self._with_aborted(run, *conversions.for_kafka(replica, run))
         return None
 
     def read_kafka(
@@ -298,7 +304,7 @@ class Reader:
         run = self._read_stored(replica, isolation, offset, bytes_max)
         pieces = unwrap(run.data, has_append_time(run, replica.settings))
         if pieces is not None:
-            return self._with_aborted(replica, isolation, run, pieces, run.next_offset)
+            return self._with_aborted(run, pieces, run.next_offset)
         # After ten responses without a record, librdkafka assumes that a record is too large. So
         # skip batches without records, except for the last ones, which move the client to the end.
         while not has_records(run):
@@ -307,25 +313,18 @@ class Reader:
                 break
             run = following
         pieces, next_offset = self._context.conversions.for_kafka(replica, run)
-        return self._with_aborted(replica, isolation, run, pieces, next_offset)
+        return self._with_aborted(run, pieces, next_offset)
 
     def _with_aborted(
-        self,
-        replica: Replica,
-        isolation: Isolation,
-        run: Run,
-        pieces: list[bytes | memoryview],
-        next_offset: int,
+        self, run: Run, pieces: list[bytes | memoryview], next_offset: int
     ) -> KafkaBatches:
         """Add the aborted transactions that have records in the run. A client drops a producer's
         batches from the listed offset until it sees the abort marker. So a transaction without
         records is not listed: compaction may have removed its marker too."""
-        aborted: Sequence[Aborted] = ()
-        if isolation is READ_COMMITTED and pieces:
-            aborted = self.aborted(replica, run.read_offset, next_offset)
-        if aborted:
-            aborted = AbortedBatches(aborted).transactions_in(run.data)
-        return pieces, next_offset, aborted
+        if not run.aborted:
+            return pieces, next_offset, ()
+        begun = (one for one in run.aborted if one.first_offset < next_offset)
+        return pieces, next_offset, AbortedBatches(begun).transactions_in(run.data)
 
     # Where a read runs
 

@@ -121,7 +121,8 @@ class FollowedPartition:
         self._start_moving = False
         # The offset at which this log, while empty, last loaded the leader's producer snapshot.
         self._producers_at = -1
-        # The records below this offset may have come from another leader.
+        # The records below this offset, and the producer state that results from them, may have
+        # come from another leader.
         self._inherited_end = replica.log.end_offset
         # True once the log was truncated because this leader may have removed a marker.
         self._has_dropped_open = False
@@ -292,8 +293,13 @@ class FollowedPartition:
         return log.start_offset == log.end_offset != self._producers_at
 
     def _take_producers(self, offset: int, producers: bytes) -> None:
-        self._log.restart(offset, producers)
+        self._restart(offset, producers)
         self._producers_at = offset
+
+    def _restart(self, offset: int, producers: bytes = b"") -> None:
+        """Replace all records and all producer state. This runs on the writer thread."""
+        self._log.restart(offset, producers)
+        self._inherited_end, self._producers_at = 0, -1
 
     def _take_frames(self, push: Any, frames: bytes, lane: FollowerLane) -> None:
         size = len(frames)
@@ -437,7 +443,7 @@ class FollowedPartition:
             # Discard the log and restart at the leader's offset. Either the leader has deleted all
             # records that this log has or needs next, or this log is empty and starts inside a
             # batch or has leader epochs that the leader no longer knows.
-            self._run_truncation(partial(log.restart, start))
+            self._run_truncation(partial(self._restart, start))
             return
         soon = reason in _EPOCH_REASONS
         if not soon:
@@ -470,7 +476,7 @@ class FollowedPartition:
         if not any(is_joined(batch.header) for batch in run.batches):
             return None
         starts = [one.open.start_offset for one in log.producers.transactional() if one.open]
-        start = max(min(starts, default=self._inherited_end), log.start_offset)
+        start = min(starts, default=self._inherited_end)
         return start if start < self._inherited_end else None
 
     def _drop_open_transactions(self, start: int) -> None:
@@ -481,9 +487,16 @@ class FollowedPartition:
             self._begin_now()  # The next round begins when the log can be truncated.
             return
         # A truncation may reopen a transaction that overlaps. Do not step back one at a time.
-        target = log.start_offset if self._has_dropped_open else start
+        target = 0 if self._has_dropped_open else start
         self._has_dropped_open = True
-        self._run_truncation(partial(log.truncate_to, target))
+        self._run_truncation(partial(self._drop_from, target))
+
+    def _drop_from(self, offset: int) -> None:
+        """Remove the records and the producer state from an offset on. A truncation cannot reach
+        below the log start offset, so it would leave open a transaction that began there."""
+        log = self._log
+        if log.truncate_to(max(offset, log.start_offset)) <= log.start_offset:
+            self._restart(log.start_offset)
 
     def _run_truncation(self, job: Any, target: int | None = None) -> None:
         state = self.replica.state

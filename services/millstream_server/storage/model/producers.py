@@ -312,6 +312,10 @@ class ProducerTable:
         """Return the states that have an open transaction or a marker."""
         return [one for one in self._states.values() if one.open or one.marker is not None]
 
+    def has_marker_from(self, offset: int) -> bool:
+        """Return True if any producer has a marker at or above an offset."""
+        return any(one.marker and one.marker.offset >= offset for one in self._states.values())
+
     def forget_ended(self, end_offset: int, *, also_open: bool) -> bool:
         """Forget the start of the transactions whose marker is below an offset, and optionally of
         the open ones. Returns True if anything changed."""

@@ -1,6 +1,10 @@
 """A run is the result of a read: consecutive batches with their frames."""
 
+from collections.abc import Sequence
+
 from msgspec import Struct
+
+from millstream_server.storage.model.aborted import AbortedTransaction
 
 
 class Run(Struct, frozen=True, gc=False):
@@ -19,3 +23,5 @@ class Run(Struct, frozen=True, gc=False):
     stored_bytes: int = 0
     # True if its batches do not have the topic's original timestamp type.
     is_retyped: bool = False
+    # For a read_committed client, the aborted transactions that overlap the batches.
+    aborted: Sequence[AbortedTransaction] = ()

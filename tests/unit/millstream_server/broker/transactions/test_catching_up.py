@@ -3,6 +3,7 @@
 import shutil
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.storage.model.errors import LogDamagedError
@@ -87,6 +88,37 @@ async def test_a_follower_needs_no_marker_that_the_leader_has_removed(
     rows = committed_rows(follower.replica("logs").log)
     assert [key for _, key, _ in rows] == [b"8", b"7"] * committed + [None] * 2
     assert rows == committed_rows(log)
+
+
+@pytest.mark.parametrize("start_offset", [1, 2], ids=["partly deleted", "wholly deleted"])
+async def test_a_follower_forgets_a_deleted_transaction_whose_marker_the_leader_has_removed(
+    start_broker, metadata, start_offset
+):
+    leader = await start_broker(1, config=with_config(compaction_interval_ms=20))
+    follower = await start_broker(2)
+    settings = {**COMPACTED, "cleanup.policy": "compact,delete"}
+    topic_id = metadata.create_topic("logs", [1], settings, replicas=[(1, 2)])
+    await leader.until_leading("logs")
+    await produce(leader, in_transaction(topic_id), in_transaction(topic_id, 1))
+    deletion = pb.RecordDeletion(topic="logs", before_offset=start_offset)
+    await leader.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
+    await until(lambda: follower.replica("logs").log.start_offset == start_offset)
+    await follower.stop()
+    metadata.change_partition("logs", 0, replicas=(1,), isr=(1,))
+    assert await write_marker(leader, topic_id, 1, committed=True) is None
+    # The producer expires as soon as another one has written later, and its last marker goes too.
+    log = leader.replica("logs").log
+    log.configure(replace(log.config, producer_expiry_ms=1))
+    expired_ms = log.producers.get(PRODUCER_ID).last_append_ms + 1
+    await until(lambda: leader.app.replicas.context.clock.wall_ms() > expired_ms)
+    for sequence in range(2):
+        batch = keyed_batch([(None, bytes(65536))], producer_id=8, base_sequence=sequence)
+        await produce(leader, produce_request(topic_id, batch.data))
+    await until(lambda: not any(is_marker(header) for header, _ in batches_of(log)))
+
+    replica = (await caught_up(start_broker, metadata, leader)).replica("logs")
+    assert replica.last_stable_offset == log.end_offset
+    assert committed_rows(replica.log) == committed_rows(log)
 
 
 async def abort_one_and_open_another(leader, topic_id, joins):
