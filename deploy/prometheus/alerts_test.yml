@@ -167,6 +167,18 @@ tests:
       - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamTransactionOpen"}', value: 1}]}
       - {eval_time: 22m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamTransactionOpen for a hanging transaction, which no coordinator reports
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_transaction_oldest_open_seconds{cluster="a",instance="one"}', values: "0x20"}
+      - {series: 'millstream_partition_open_transaction_age_seconds{cluster="a",instance="one"}', values: "0+60x14 stale"}
+    promql_expr_test:
+      - {eval_time: 10m, expr: *firing, exp_samples: []}
+      - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamTransactionOpen"}', value: 1}]}
+      - {eval_time: 16m, expr: *firing, exp_samples: []}
+
   - name: MillstreamTransactionMarkersStuck, but not during a failover
     interval: 1m
     input_series:

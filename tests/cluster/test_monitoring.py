@@ -5,6 +5,7 @@ clears afterwards."""
 import contextlib
 import itertools
 import math
+import re
 import resource
 import shutil
 import threading
@@ -27,6 +28,7 @@ from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
 
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
+TRANSACTIONAL_TOPIC = "orders"
 METADATA_ID, COORDINATOR_ID = 1, 4
 
 
@@ -93,6 +95,14 @@ class Watched:
             stop.set()
             thread.join()
 
+    @contextlib.contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Keep a transaction with one record open, and commit it at the end."""
+        config = {**self.client, "transactional.id": "t", "transaction.timeout.ms": 3_600_000}
+        with Producer.from_config(config) as producer, producer.transaction():
+            producer.send_and_wait(TRANSACTIONAL_TOPIC, b"order")
+            yield
+
     def write_unread(self) -> None:
         """Write a record that the group does not read."""
         with Producer.from_config({**self.client, "acks": 1}) as producer:
@@ -153,6 +163,8 @@ def hurried_rules() -> dict[str, Any]:
         rule["expr"] = (
             rule["expr"].replace("[1h]", "[20s]").replace("lag_seconds) > 300", "lag_seconds) > 1")
         )
+        if "Transaction" in rule["alert"]:
+            rule["expr"] = re.sub(r"> \d+", "> 1", rule["expr"])
     return rules
 
 
@@ -173,10 +185,12 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         with Admin.from_config(watched.client) as admin:
             settings = {"min.insync.replicas": "2", "flush.mode": "page_cache"}
             admin.create_topics([NewTopic(TOPIC, 2, 2, settings)])
+            admin.create_topics([NewTopic(TRANSACTIONAL_TOPIC, 1, 2, {"min.insync.replicas": "2"})])
             with pytest.raises(MillstreamError):
                 admin.delete_records({TopicPartition(TOPIC, 0): 1 << 40})
-            with watched.traffic():
+            with watched.traffic(), watched.transaction():
                 check_panels(prometheus, admin)
+                seen |= prometheus.wait_firing("TransactionOpen")
             admin.create_topics([NewTopic("single", 1, 1)])
             seen |= prometheus.wait_firing("LowRedundancy")
             admin.delete_topics(["single"])
@@ -220,14 +234,16 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
 
         # Cause failures and kill processes.
         log = cluster.node("broker-1").folder / "data" / "log"
-        log.rename(log.with_name("away"))
-        with Admin.from_config(watched.client) as admin:
-            admin.create_topics([NewTopic("more", 1, 2)])
-        seen |= prometheus.wait_firing(
-            "LogDirectoryOffline", "PartitionsUnderMinInSync", "ReplicaLag"
-        )
-        for name in ("broker-1", "broker-2"):
-            cluster.kill(name)
+        with watched.transaction():
+            log.rename(log.with_name("away"))
+            with Admin.from_config(watched.client) as admin:
+                admin.create_topics([NewTopic("more", 1, 2)])
+            seen |= prometheus.wait_firing(
+                "LogDirectoryOffline", "PartitionsUnderMinInSync", "ReplicaLag"
+            )
+            cluster.kill("broker-1")
+        seen |= prometheus.wait_firing("TransactionMarkersStuck")
+        cluster.kill("broker-2")
         cluster.kill("coordinator-1")
         cluster.restart("coordinator-1")
         seen |= prometheus.wait_firing("NodeDown", "PartitionsWithoutLeader", "CoordinatorLoading")

@@ -238,6 +238,26 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
             )
             for node in cluster.plan.nodes:
                 yield node.role, scrape(node.admin_port)
+    yield hold_a_transaction(folder)
+
+
+def hold_a_transaction(folder: Path) -> tuple[str, str]:
+    """Return the role and the metrics of a broker with an open transaction. The other cluster stays
+    at an old metadata version, so it has no transactions."""
+    settings = {"offsets.topic.num.partitions": 1}
+    with LocalCluster.create(
+        folder / "transactions", metadata=1, brokers=1, coordinators=1, config=settings
+    ) as cluster:
+        cluster.start()
+        servers = cluster.bootstrap_servers
+        with Admin(bootstrap_servers=servers) as admin:
+            admin.create_topics([NewTopic("logs", 1)])
+        with (
+            Producer(bootstrap_servers=servers, transactional_id="reference") as producer,
+            producer.transaction(),
+        ):
+            producer.send_and_wait("logs", b"line")
+            return "broker", scrape(cluster.node("broker-1").admin_port)
 
 
 def call_as_a_node(address: str, client: dict[str, str]) -> None:

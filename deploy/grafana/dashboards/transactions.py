@@ -27,10 +27,12 @@ def graphs() -> list[Panel]:
         graph(
             "Oldest transaction",
             "Consumers with read_committed wait at the start of an unfinished transaction. "
-            "`millstream transaction list` names it.",
+            "`millstream transaction list` names it. If only the age in a partition grows, the "
+            "transaction is hanging.",
             {
                 "open": f"max({metric('transaction_oldest_open_seconds')})",
                 "writing markers": f"max({metric('transaction_oldest_ending_seconds')})",
+                "in a partition": f"max({metric('partition_open_transaction_age_seconds')})",
             },
             "s",
             _AGE_S,

@@ -97,7 +97,8 @@ spec:
             summary: "{{ $labels.instance }} cannot load {{ $value }} shards: their consumer groups and transactional producers are unavailable."
             action: "Check that every partition of __consumer_offsets and __transaction_state has a leader."
         - alert: MillstreamTransactionOpen
-          expr: max by (cluster) (millstream_transaction_oldest_open_seconds) > 600
+          # Only the brokers see a hanging transaction, and only the coordinators see one that has nothing but offsets.
+          expr: max by (cluster) (millstream_partition_open_transaction_age_seconds) > 600 or max by (cluster) (millstream_transaction_oldest_open_seconds) > 600
           for: 1m
           labels: {severity: warning}
           annotations:
