@@ -21,6 +21,10 @@ _EXAMPLES_MAX = 3
 SHARE_A_HOST = "share a host"
 #: A part of the finding about nodes that lack a named listener.
 MISSING_LISTENER = "missing the listener"
+#: A part of the finding about partitions in which a transaction stays open.
+HELD_BACK = "held back by a transaction that has been open for over ten minutes"
+# The same limit as in the alert MillstreamTransactionOpen.
+_TRANSACTION_AGE_MS_MAX = 600_000
 _SILENT = "not responding: check the process, the network and advertised.listeners"
 
 
@@ -39,8 +43,8 @@ class Finding(NamedTuple):
     severity: Severity
     text: str
     node_ids: tuple[int, ...] = ()
-    #: True if nothing has failed, but the placement of replicas or voters makes a failure more
-    #: harmful than necessary. Waiting does not resolve such a finding.
+    #: True if no node or replica has failed, so a script should not wait for the finding to clear.
+    #: An example is a placement of replicas that makes a failure more harmful than necessary.
     advisory: bool = False
 
 
@@ -68,6 +72,8 @@ class PartitionFacts(NamedTuple):
     under_min_isr: bool
     #: The replicas that the partition has once its reassignment, if any, is complete.
     target_ids: tuple[int, ...]
+    #: The age of the oldest open transaction. 0 if there is none, or if it is unknown.
+    transaction_age_ms: int = 0
 
     @property
     def under_replicated(self) -> bool:
@@ -125,6 +131,7 @@ def find_problems(
             [one for one in partitions if one.under_replicated],
             may_name,
         ),
+        *_check_transactions(partitions, may_name),
         *_check_voters(facts),
         *_check_listeners([node for node in facts.nodes if not node.fenced]),
         *_check_layout(facts, may_name),
@@ -164,6 +171,17 @@ def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
         findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
     disconnected = set(facts.disconnected_voter_ids) - down
     return findings + _warn(disconnected, "metadata node", "not connected")
+
+
+def _check_transactions(
+    partitions: Sequence[PartitionFacts], may_name: Callable[[str], bool]
+) -> list[Finding]:
+    """The leaders report the ages, so this also finds hanging transactions and stuck markers."""
+    held = [one for one in partitions if one.transaction_age_ms > _TRANSACTION_AGE_MS_MAX]
+    return [
+        one._replace(text=f"{one.text}: run `millstream transaction list`", advisory=True)
+        for one in _check_partitions(Severity.WARNING, HELD_BACK, held, may_name)
+    ]
 
 
 def _check_voters(facts: ClusterFacts) -> list[Finding]:

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream.v1 import monitoring_service_pb2 as millstream_dot_v1_dot_monitoring__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/usage_service.proto\x12\x14millstream_server.v1\x1a&millstream/v1/monitoring_service.proto\"\x17\n\x15GetBrokerUsageRequest\"C\n\x16GetBrokerUsageResponse\x12)\n\x05usage\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.BrokerUsage\"@\n\x16GetReplicaUsageRequest\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0bmin_version\x18\x02 \x01(\x04\"L\n\x17GetReplicaUsageResponse\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.HostedTopic\"\x7f\n\x0bHostedTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x35\n\x08replicas\x18\x03 \x03(\x0b\x32#.millstream_server.v1.HostedReplica\"\xa2\x01\n\rHostedReplica\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x13\n\x0breplica_ids\x18\x05 \x03(\r\x12\x13\n\x0blag_records\x18\x06 \x03(\x04\x12\x0e\n\x06lag_ms\x18\x07 \x03(\x04\x32\xf5\x01\n\x0cUsageService\x12p\n\x0eGetBrokerUsage\x12+.millstream_server.v1.GetBrokerUsageRequest\x1a,.millstream_server.v1.GetBrokerUsageResponse\"\x03\x90\x02\x01\x12s\n\x0fGetReplicaUsage\x12,.millstream_server.v1.GetReplicaUsageRequest\x1a-.millstream_server.v1.GetReplicaUsageResponse\"\x03\x90\x02\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/usage_service.proto\x12\x14millstream_server.v1\x1a&millstream/v1/monitoring_service.proto\"\x17\n\x15GetBrokerUsageRequest\"C\n\x16GetBrokerUsageResponse\x12)\n\x05usage\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.BrokerUsage\"@\n\x16GetReplicaUsageRequest\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0bmin_version\x18\x02 \x01(\x04\"L\n\x17GetReplicaUsageResponse\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.HostedTopic\"\x7f\n\x0bHostedTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x35\n\x08replicas\x18\x03 \x03(\x0b\x32#.millstream_server.v1.HostedReplica\"\xa2\x01\n\rHostedReplica\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x13\n\x0breplica_ids\x18\x05 \x03(\r\x12\x13\n\x0blag_records\x18\x06 \x03(\x04\x12\x0e\n\x06lag_ms\x18\x07 \x03(\x04\"\x1b\n\x19GetTransactionAgesRequest\"V\n\x1aGetTransactionAgesResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.TransactionAge\"E\n\x0eTransactionAge\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x04\x32\xf3\x02\n\x0cUsageService\x12p\n\x0eGetBrokerUsage\x12+.millstream_server.v1.GetBrokerUsageRequest\x1a,.millstream_server.v1.GetBrokerUsageResponse\"\x03\x90\x02\x01\x12s\n\x0fGetReplicaUsage\x12,.millstream_server.v1.GetReplicaUsageRequest\x1a-.millstream_server.v1.GetReplicaUsageResponse\"\x03\x90\x02\x01\x12|\n\x12GetTransactionAges\x12/.millstream_server.v1.GetTransactionAgesRequest\x1a\x30.millstream_server.v1.GetTransactionAgesResponse\"\x03\x90\x02\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,6 +36,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_USAGESERVICE'].methods_by_name['GetBrokerUsage']._serialized_options = b'\220\002\001'
   _globals['_USAGESERVICE'].methods_by_name['GetReplicaUsage']._loaded_options = None
   _globals['_USAGESERVICE'].methods_by_name['GetReplicaUsage']._serialized_options = b'\220\002\001'
+  _globals['_USAGESERVICE'].methods_by_name['GetTransactionAges']._loaded_options = None
+  _globals['_USAGESERVICE'].methods_by_name['GetTransactionAges']._serialized_options = b'\220\002\001'
   _globals['_GETBROKERUSAGEREQUEST']._serialized_start=106
   _globals['_GETBROKERUSAGEREQUEST']._serialized_end=129
   _globals['_GETBROKERUSAGERESPONSE']._serialized_start=131
@@ -48,6 +50,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HOSTEDTOPIC']._serialized_end=471
   _globals['_HOSTEDREPLICA']._serialized_start=474
   _globals['_HOSTEDREPLICA']._serialized_end=636
-  _globals['_USAGESERVICE']._serialized_start=639
-  _globals['_USAGESERVICE']._serialized_end=884
+  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_start=638
+  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_end=665
+  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_start=667
+  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_end=753
+  _globals['_TRANSACTIONAGE']._serialized_start=755
+  _globals['_TRANSACTIONAGE']._serialized_end=824
+  _globals['_USAGESERVICE']._serialized_start=827
+  _globals['_USAGESERVICE']._serialized_end=1198
 # @@protoc_insertion_point(module_scope)

@@ -45,6 +45,11 @@ class UsageServiceStub(object):
                 request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageResponse.FromString,
                 _registered_method=True)
+        self.GetTransactionAges = channel.unary_unary(
+                '/millstream_server.v1.UsageService/GetTransactionAges',
+                request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
+                _registered_method=True)
 
 
 class UsageServiceServicer(object):
@@ -65,6 +70,13 @@ class UsageServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetTransactionAges(self, request, context):
+        """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_UsageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +89,11 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     servicer.GetReplicaUsage,
                     request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageResponse.SerializeToString,
+            ),
+            'GetTransactionAges': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTransactionAges,
+                    request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -134,6 +151,33 @@ class UsageService(object):
             '/millstream_server.v1.UsageService/GetReplicaUsage',
             millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageRequest.SerializeToString,
             millstream__server_dot_v1_dot_usage__service__pb2.GetReplicaUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTransactionAges(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.UsageService/GetTransactionAges',
+            millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
+            millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -37,6 +37,8 @@ class UsageServiceStub:
     """Returns the broker's disk and its traffic."""
     GetReplicaUsage: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetReplicaUsageRequest, _usage_service_pb2.GetReplicaUsageResponse]
     """Returns the broker's replicas, and its share of the traffic of their topics."""
+    GetTransactionAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]
+    """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
 
 @_typing.type_check_only
 class UsageServiceAsyncStub(UsageServiceStub):
@@ -47,6 +49,8 @@ class UsageServiceAsyncStub(UsageServiceStub):
     """Returns the broker's disk and its traffic."""
     GetReplicaUsage: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetReplicaUsageRequest, _usage_service_pb2.GetReplicaUsageResponse]  # type: ignore[assignment]
     """Returns the broker's replicas, and its share of the traffic of their topics."""
+    GetTransactionAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]  # type: ignore[assignment]
+    """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
 
 class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it."""
@@ -66,5 +70,13 @@ class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_usage_service_pb2.GetReplicaUsageResponse, _abc.Awaitable[_usage_service_pb2.GetReplicaUsageResponse]]:
         """Returns the broker's replicas, and its share of the traffic of their topics."""
+
+    @_abc_1.abstractmethod
+    def GetTransactionAges(
+        self,
+        request: _usage_service_pb2.GetTransactionAgesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_usage_service_pb2.GetTransactionAgesResponse, _abc.Awaitable[_usage_service_pb2.GetTransactionAgesResponse]]:
+        """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
 
 def add_UsageServiceServicer_to_server(servicer: UsageServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -29,6 +29,7 @@ def cluster_facts(
     quorum: DescribeQuorumResponse,
     disks: Mapping[int, DescribeLogDirsResponse],
     silent_broker_ids: Collection[int],
+    transaction_ages_ms: Mapping[tuple[bytes, int], int],
 ) -> ClusterFacts:
     """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
     return ClusterFacts(
@@ -42,6 +43,7 @@ def cluster_facts(
                 len(one.isr),
                 len(one.isr) < one.min_isr,
                 one.target,
+                transaction_ages_ms.get((topic.topic_id, one.number), 0),
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))

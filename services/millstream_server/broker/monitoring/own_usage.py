@@ -79,6 +79,20 @@ class OwnUsage:
                 await asyncio.sleep(0)
         return response
 
+    async def get_transaction_ages(
+        self, request: pb.GetTransactionAgesRequest, caller: Caller
+    ) -> pb.GetTransactionAgesResponse:
+        """Return the age of the oldest open transaction in each led partition that has one."""
+        response, now_ms = pb.GetTransactionAgesResponse(), self._context.clock.wall_ms()
+        for (topic_id, number), replica in self._replicas.by_key.items():
+            state, unstable = replica.state, replica.log.unstable
+            if not (unstable.starts and state.leading):
+                continue
+            if oldest := unstable.oldest(state.high_watermark):
+                age_ms = max(0, now_ms - oldest.start_timestamp_ms)
+                response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
+        return response
+
     def _has_opened(self, topic_ids: Iterable[bytes], version: int) -> bool:
         """Return True if this broker has opened its in-sync replicas of these topics."""
         image, by_key = self._context.cluster.image, self._replicas.by_key
@@ -114,4 +128,10 @@ USAGE_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["UsageService"],
     Row("GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
     Row("GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row(
+        "GetTransactionAges",
+        OwnUsage.get_transaction_ages,
+        Operation.CLUSTER_ACTION,
+        always(CLUSTER),
+    ),
 )

@@ -114,12 +114,30 @@ class MonitoringServicer:
             method = self._peers.stub(image, node.node_id).DescribeLogDirs
             return await forward(method, _DISK_ONLY, None, TIMEOUT_S)
 
-        quorum, (disks, failures) = await asyncio.gather(
-            self._describe_quorum(), ask_each(_brokers(image), ask)
+        quorum, (disks, failures), ages_ms = await asyncio.gather(
+            self._describe_quorum(), ask_each(_brokers(image), ask), self._transaction_ages(image)
         )
         # Another broker responds if the advertised address is really that broker's.
         own = {node_id: one for node_id, one in disks.items() if one.node_id == node_id}
-        return cluster_facts(self._plane.image, quorum, own, [*failures, *disks.keys() - own])
+        silent_ids = [*failures, *disks.keys() - own]
+        return cluster_facts(self._plane.image, quorum, own, silent_ids, ages_ms)
+
+    async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:
+        """Return the age of each partition's oldest open transaction. A broker that does not
+        respond has a finding of its own."""
+        if not image.transaction_shards:
+            return {}
+
+        async def ask(node: NodeState) -> usage_pb.GetTransactionAgesResponse:
+            method = self._peers.usage_stub(image, node.node_id).GetTransactionAges
+            return await forward(method, usage_pb.GetTransactionAgesRequest(), None, TIMEOUT_S)
+
+        responses, _ = await ask_each(_brokers(image), ask)
+        return {
+            (one.topic_id, one.partition): one.age_ms
+            for response in responses.values()
+            for one in response.partitions
+        }
 
     async def _describe_quorum(self) -> DescribeQuorumResponse:
         try:

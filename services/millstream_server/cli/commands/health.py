@@ -8,7 +8,13 @@ from millstream_server.cli.admin.broker_probe import probe_brokers
 from millstream_server.cli.admin.health_assessment import Assessment, assess, unreachable
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cluster.health_rules import MISSING_LISTENER, SHARE_A_HOST, Finding, Severity
+from millstream_server.cluster.health_rules import (
+    HELD_BACK,
+    MISSING_LISTENER,
+    SHARE_A_HOST,
+    Finding,
+    Severity,
+)
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -62,17 +68,18 @@ def assess_cluster(invocation: Invocation) -> Assessment:
             except MillstreamError:
                 quorum = None
             assessment = assess(cluster, topics, quorum, probe.disk_problems, probe.silent_ids)
-            return _with_all_listeners(assessment, admin)
+            return _with_broker_findings(assessment, admin)
     except PermissionDeniedError:
         raise
     except MillstreamError as error:
         return unreachable(sentence_of(error, invocation.bootstrap_servers))
 
 
-def _with_all_listeners(assessment: Assessment, admin: "Admin") -> Assessment:
+def _with_broker_findings(assessment: Assessment, admin: "Admin") -> Assessment:
     """Correct the assessment with the brokers' own findings, because a client sees only the
     addresses of its listener. Through a named listener, brokers on different machines may have the
-    same host, and no listener shows which other listeners a node lacks."""
+    same host, and no listener shows which other listeners a node lacks. Only the brokers know the
+    ages of the transactions in their partitions."""
     from millstream import MillstreamError
 
     try:
@@ -85,6 +92,6 @@ def _with_all_listeners(assessment: Assessment, admin: "Admin") -> Assessment:
     findings += (
         Finding(Severity.WARNING, text, node_ids, advisory=True)
         for text, node_ids in reported.items()
-        if MISSING_LISTENER in text
+        if MISSING_LISTENER in text or HELD_BACK in text
     )
     return replace(assessment, findings=tuple(findings))

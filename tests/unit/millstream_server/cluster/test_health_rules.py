@@ -40,6 +40,21 @@ def test_a_node_with_several_roles_is_named_once():
     assert texts(facts) == ["node 2 is down"]
 
 
+def test_a_transaction_that_stays_open_is_an_advisory_warning():
+    ages_ms = {"recent": 600_000, "orders": 600_001, "hidden": 600_001}
+    partitions = [
+        PartitionFacts(name, 0, True, 1, 1, False, (1,), age) for name, age in ages_ms.items()
+    ]
+    [finding] = find_problems(
+        HEALTHY._replace(partitions=partitions), lambda name: name != "hidden"
+    )
+    assert finding.advisory
+    assert finding.text == (
+        "2 partitions are held back by a transaction that has been open for over ten minutes "
+        "(orders:0, …): run `millstream transaction list`"
+    )
+
+
 def test_problems_of_nodes_come_before_those_of_partitions():
     facts = HEALTHY._replace(
         partitions=[PartitionFacts("logs", 0, True, 2, 1, False, (1, 2))],
