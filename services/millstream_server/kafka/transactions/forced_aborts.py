@@ -52,8 +52,8 @@ class ForcedAborts:
         await asyncio.sleep(0)  # thousands of partitions may be rejected without any waiting
         fields = {"topic": clipped(topic), "partition": number, "producer_id": marker.producer_id}
         try:
-            with AuditLine("AbortTransaction", call.caller, fields, bytes.hex):
-                await self._abort(marker, topic, number)
+            with AuditLine("AbortTransaction", call.caller, fields, bytes.hex) as line:
+                await self._abort(marker, topic, number, line)
         except ServiceError as error:
             code = error.reason.kafka_code
             if may_retry(error) and code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
@@ -62,7 +62,9 @@ class ForcedAborts:
             return code
         return ErrorCode.NONE
 
-    async def _abort(self, marker: WritableTxnMarker, topic: str, number: int) -> None:
+    async def _abort(
+        self, marker: WritableTxnMarker, topic: str, number: int, line: AuditLine
+    ) -> None:
         if marker.transaction_result:
             raise ServiceError(Reason.INVALID_REQUEST, "only its producer can commit a transaction")
         producer = producer_epoch(marker.producer_id, marker.producer_epoch)
@@ -70,6 +72,7 @@ class ForcedAborts:
         for found in await self._coordinators.list(filters):
             if not any((one.topic, one.partition) == (topic, number) for one in found.partitions):
                 continue
+            line.add({"transactional_id": clipped(found.transactional_id)})
             if found.state == pb.TRANSACTION_STATE_PREPARE_ABORT:
                 return
             if found.state == pb.TRANSACTION_STATE_ONGOING:
