@@ -144,7 +144,28 @@ def describe_group(admin: Any, name: str) -> dict[str, Any]:
         )
         for partition_id in partition_ids
     ]
+    if total_lag(document):
+        _exclude_markers(admin, name, document["offsets"])
     return document
+
+
+def _exclude_markers(admin: Any, name: str, rows: list[dict[str, Any]]) -> None:
+    """Use the coordinator's lag wherever it was measured at the same offsets. It does not count the
+    transaction markers and aborted records that directly follow a committed offset."""
+    from millstream import UnsupportedError
+
+    try:
+        report = admin.describe_lag([name], include_partitions=True)
+    except UnsupportedError:  # Nodes of 0.2.0 have neither the call nor transactions.
+        return
+    measured = {
+        (one.topic, one.partition, one.committed_offset, one.end_offset): one.lag_records
+        for group in report.groups
+        for one in group.partitions
+    }
+    for row in rows:
+        offsets = (row["topic"], row["partition"], row["committedOffset"], row["highWatermark"])
+        row["lag"] = measured.get(offsets, row["lag"])
 
 
 def _lag_row(

@@ -257,14 +257,16 @@ def _bounds(
         ]
     if choices or target.offsets:
         _check_exist(admin, partition_ids)
-    bounds = gateway.log_bounds(admin, partition_ids)
+    # A reset to the end must not skip the records of a transaction that is still open.
+    level = gateway.COMMITTED if target.kind in ("latest", "time") else gateway.UNCOMMITTED
+    bounds = gateway.log_bounds(admin, partition_ids, level)
     missing = [partition_id for partition_id in partition_ids if partition_id not in bounds]
     if missing:
         topic, number = missing[0]
         raise CommandError(f"cannot read the first and last offset of {topic}:{number}: try again")
     at_time: dict[tuple[str, int], int | None] = {}
     if target.kind == "time":
-        at_time = gateway.offsets_at(admin, partition_ids, target.number)
+        at_time = gateway.offsets_at(admin, partition_ids, target.number, level)
     return [
         PartitionBounds(
             topic=partition_id[0],
