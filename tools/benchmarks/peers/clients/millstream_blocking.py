@@ -20,7 +20,7 @@ class Client(MillstreamClient):
         return Producer(
             bootstrap_servers=self.connection["bootstrap"],
             linger_ms=linger_ms,
-            transactional_id=transactional_id or None,
+            transactional_id=transactional_id,
         )
 
     def _consumer(self, offset_reset: str) -> Consumer:
