@@ -56,9 +56,9 @@ class RandomMessages:
                 value = choice((-1, 0, 5, 20))
                 return datetime.timedelta(milliseconds=value), value
             case "datetime_i64":
-                return choice(
-                    ((None, -1), (datetime.datetime.fromtimestamp(7, datetime.UTC), 7000))
-                )
+                time = datetime.datetime.fromtimestamp(7, datetime.UTC), 7000
+                # kio rejects -1 for a time that is not optional.
+                return choice(((None, -1), time)) if field.optional else time
             case "error_code":
                 value = choice(list(ErrorCode))
             case "uint16":

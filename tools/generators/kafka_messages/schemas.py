@@ -91,6 +91,8 @@ class Field:
     kind: str | None
     structure: type | None
     array: bool
+    # True if kio accepts None. A fixed-width field then has a special value, and is not nullable.
+    optional: bool
     nullable: bool
     tag: int | None
     # As source text.
@@ -137,6 +139,7 @@ def _field(described):
         kind=kind,
         structure=None if kind else hint,
         array=array,
+        optional=optional,
         nullable=optional and (array or kind not in FIXED),
         tag=described.metadata.get("tag"),
         default="",
