@@ -80,7 +80,9 @@ class Namespaces:
         self._services: dict[str, str] = {}
         self._load_balancers: dict[str, str] = {}
         _run("ip", "link", "set", "lo", "up")
-        _run("ip", "link", "add", _BRIDGE, "type", "bridge")
+        # By default, a bridge takes the lowest MAC address of its ports, which changes as pods come
+        # and go. Programs would then send to the old address until their ARP entries expire.
+        _run("ip", "link", "add", _BRIDGE, "address", "02:00:00:00:00:01", "type", "bridge")
         _run("ip", "address", "add", f"{self.node_address}/16", "dev", _BRIDGE)
         _run("ip", "address", "add", f"{self.host_address}/24", "dev", _BRIDGE)
         _run("ip", "link", "set", _BRIDGE, "up")

@@ -216,13 +216,14 @@ class Story:
             raise StoryError(f"{len(anomalies)} anomalies: {[str(one) for one in anomalies[:10]]}")
         if self._kubelet.ended:
             raise StoryError(f"containers ended by themselves: {self._kubelet.report()}")
-        outcomes = Counter(send.outcome for send in history.sends)
-        if outcomes.keys() != {Outcome.OK}:
-            raise StoryError(f"not all writes succeeded: {outcomes}")
+        if failed := [send for send in history.sends if send.outcome is not Outcome.OK]:
+            kinds = Counter((send.key[1], send.outcome.value, send.error) for send in failed)
+            first_s, last_s = (send.invoked_at - self._begun_s for send in (failed[0], failed[-1]))
+            raise StoryError(f"writes sent from {first_s:.1f} to {last_s:.1f} s failed: {kinds}")
         gap_s = _longest_gap([send.completed_at for send in history.sends])
         write_s = max(send.completed_at - send.invoked_at for send in history.sends)
         return {
-            "acknowledged": outcomes[Outcome.OK],
+            "acknowledged": len(history.sends),
             "ack_gap_ms_max": round(gap_s * 1000),
             "write_ms_max": round(write_s * 1000),
             "seconds": round(time.monotonic() - self._begun_s, 1),
