@@ -93,11 +93,11 @@ conformance: setup ## Run the same scenarios for every SDK, and print their tabl
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
 .PHONY: kafka-suites
-kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
+kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TESTS KGO_TEST_CHAOS KGO_TEST_RECORDS
 	@$(BIN)/python -m tools.kafka_suites
 
 .PHONY: shippers
-shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with the files in deploy/shippers: ONLY
+shippers: setup ## Run Fluent Bit, rsyslog, syslog-ng and the OpenTelemetry Collector with the files in deploy/shippers: ONLY
 	@$(BIN)/python -m tools.shippers
 
 .PHONY: migration
