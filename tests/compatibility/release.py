@@ -22,6 +22,7 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_security import store_security
+from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
 from tools.embedded_node import EmbeddedNode
 
@@ -84,6 +85,7 @@ def keep(name: str, working: Path) -> None:
         store_membership(node.address)
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
+        _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_security(node.address, stored)
         until_compacted(working / "data" / "log")
         store_membership(node.address)

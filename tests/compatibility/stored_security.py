@@ -17,6 +17,7 @@ def store_security(address, stored):
         security.AlterUser(pb.AlterUserRequest(name=_USER, password=_PASSWORD))
         token = security.CreateToken(pb.CreateTokenRequest(user=_USER, description="ü")).secret
         rules = [acl(_USER, "READ", "topic:l*"), acl("*", "ALL", "group:g", deny=True, host="::1")]
+        rules.append(acl(_USER, "WRITE", "transactional_id:t*"))
         security.CreateAcls(pb.CreateAclsRequest(acls=rules))
         entity = pb.QuotaEntity(user=_USER)
         security.AlterQuotas(pb.AlterQuotasRequest(entity=entity, set={"request_rate": 1000.5}))

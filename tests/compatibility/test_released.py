@@ -19,10 +19,12 @@ from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_security import check_security
+from tests.compatibility.stored_transactions import check_transactions
 from tests.compatibility.surface import describe, missing
 from tools.embedded_node import EmbeddedNode
 
 released = pytest.mark.parametrize("name", NAMES)
+CENTURY_MS = 100 * 365 * 86_400_000
 # The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.
 PICKLED = (
     b"\x80\x04\x95\xb8\x00\x00\x00\x00\x00\x00\x00(\x8c\x1bmillstream._consumer.record\x94\x8c\x0e"
@@ -111,7 +113,12 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         (tmp_path / "node" / "data" / "log" / "clean-shutdown").unlink()
     stored = stored_by(name)
     mode = "optional" if "security" in stored else "off"
-    node = EmbeddedNode(tmp_path / "node", log_retention_ms=-1, authentication_mode=mode)
+    node = EmbeddedNode(
+        tmp_path / "node",
+        log_retention_ms=-1,
+        authentication_mode=mode,
+        transactional_id_expiration_ms=CENTURY_MS,
+    )
     node.start()
     try:
         if polling := stored.get("polling"):  # first, before the member's session expires
@@ -134,6 +141,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         assert voters == {1: node.address}
         if security := stored.get("security"):
             check_security(node.address, security)
+        if transactions := stored.get("transactions"):
+            check_transactions(node.address, node.kafka_bootstrap, transactions)
         if classic := stored.get("classic"):
             assert assignment_of(node.kafka_bootstrap, classic) == classic["assignment"]
         with Producer(bootstrap_servers=node.address) as producer:
