@@ -89,6 +89,14 @@ def throughput(client: Client, topic: str, parameters: Parameters) -> Row:
         sender.flush()
         return time.perf_counter() - begin_s
 
+    def sync() -> None:
+        """Commit without counting it. A marker syncs all earlier records of its partition, so
+        the first measured commit would otherwise pay for the other producer's records."""
+        delivered = transactional.delivered
+        for _ in range(2):  # The second transaction waits for the markers of the first one.
+            run(transactional, _COMMIT_INTERVAL_S)
+        transactional.delivered = delivered
+
     for sender in (plain, transactional):
         while not sender.delivered:
             run(sender, _WARM_UP_S)
@@ -97,6 +105,8 @@ def throughput(client: Client, topic: str, parameters: Parameters) -> Row:
     # In this order, a steady change of the machine's speed affects both producers equally.
     for sender in (plain, transactional, transactional, plain):
         elapsed_s[sender] += run(sender, parameters["seconds"] / 2)
+        if sender is plain:
+            sync()
     without, within = (sender.delivered / seconds for sender, seconds in elapsed_s.items())
     return {
         "plain_per_s": without,
