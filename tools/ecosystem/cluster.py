@@ -9,15 +9,19 @@ from millstream_server.local_cluster import LocalCluster
 
 BROKERS = 3
 PARTITIONS = 3
+_START_TIMEOUT_S = 180
 
 
 class Cluster:
-    """Creates a job's input, and inspects the topics and offsets that the job writes."""
+    """Creates a job's input, inspects the topics and offsets that the job writes, and kills
+    nodes."""
 
-    def __init__(self, admin: Admin, bootstrap: str, kafka_bootstrap: str) -> None:
-        self.kafka_bootstrap = kafka_bootstrap
+    def __init__(self, admin: Admin, nodes: LocalCluster) -> None:
+        self.kafka_bootstrap = nodes.kafka_bootstrap
+        self.broker_ids = [node.node_id for node in nodes.plan.with_role("broker")]
         self._admin = admin
-        self._config = {"bootstrap.servers": bootstrap}
+        self._nodes = nodes
+        self._config = {"bootstrap.servers": nodes.bootstrap_servers}
 
     def create_topics(self, *names: str) -> None:
         self._admin.create_topics([NewTopic(name, PARTITIONS) for name in names])
@@ -33,14 +37,17 @@ class Cluster:
     def cleanup_policy(self, topic: str) -> str:
         return self._admin.describe_configs([topic])[topic]["cleanup.policy"].value
 
+    def producer(self) -> Producer:
+        return Producer.from_config(self._config)
+
     def produce(self, topic: str, values: Sequence[str]) -> None:
         """Write records without keys to the partitions in turn."""
-        with Producer.from_config(self._config) as producer:
+        with self.producer() as producer:
             for index, value in enumerate(values):
                 producer.send(topic, value.encode(), partition=index % PARTITIONS)
 
     def records(self, topic: str) -> list[tuple[bytes, bytes]]:
-        """Return all keys and values, in order within each partition."""
+        """Return all committed keys and values, in order within each partition."""
         ends, read = self.offsets(topic, OffsetSpec.latest()), []
         with Consumer.from_config(self._config | {"auto.offset.reset": "earliest"}) as consumer:
             consumer.assign(list(ends))
@@ -52,7 +59,8 @@ class Cluster:
     def offsets(self, topic: str, spec: OffsetSpec) -> dict[TopicPartition, int]:
         (described,) = self._admin.describe_topics([topic])
         wanted = {TopicPartition(topic, one.partition): spec for one in described.partitions}
-        return {key: one.offset for key, one in self._admin.list_offsets(wanted).items()}
+        found = self._admin.list_offsets(wanted, isolation_level="read_committed")
+        return {key: one.offset for key, one in found.items()}
 
     def lag(self, group: str, topic: str) -> int:
         """Return the number of records after the group's committed offsets."""
@@ -60,11 +68,29 @@ class Cluster:
         committed = self._admin.list_group_offsets(group, ends)
         return sum(ends.values()) - sum(one.offset for one in committed.values())
 
+    def group_coordinator(self, group: str) -> int:
+        (described,) = self._admin.describe_groups([group])
+        return described.coordinator.node_id
+
+    def transaction_coordinator(self) -> int:
+        """Return the coordinator of the transactional id that was used last."""
+        newest = max(self._admin.list_transactions(), key=lambda one: one.update_timestamp_ms)
+        return newest.coordinator_id
+
+    @contextmanager
+    def without(self, node_id: int) -> Iterator[None]:
+        """Kill a node with SIGKILL, and restart it after the block."""
+        name = self._nodes.node_by_id(node_id).name
+        self._nodes.kill(name)
+        yield
+        self._nodes.restart(name)
+        self._nodes.wait_ready(_START_TIMEOUT_S)
+
 
 @contextmanager
 def new_cluster(folder: Path) -> Iterator[Cluster]:
-    """Start three brokers, a coordinator and a metadata node."""
-    with LocalCluster.create(folder, metadata=1, brokers=BROKERS, coordinators=1) as nodes:
-        nodes.start(timeout_s=180)
+    """Start three brokers, two coordinators and a metadata node."""
+    with LocalCluster.create(folder, metadata=1, brokers=BROKERS, coordinators=2) as nodes:
+        nodes.start(_START_TIMEOUT_S)
         with Admin.from_config({"bootstrap.servers": nodes.bootstrap_servers}) as admin:
-            yield Cluster(admin, nodes.bootstrap_servers, nodes.kafka_bootstrap)
+            yield Cluster(admin, nodes)

@@ -12,6 +12,7 @@ _LOOPBACK = ("jobmanager.bind-host", "taskmanager.bind-host", "rest.bind-address
 class Flink(StreamProcessor):
     title = "Flink"
     version = "2.2.1"
+    guarantees = ("'exactly-once'", "'at-least-once'")
     internal_topics = ()
 
     @property

@@ -8,10 +8,15 @@ from tools.ecosystem.cluster import Cluster
 from tools.ecosystem.programs import CheckError, install_java_job, java_job
 from tools.ecosystem.word_count import StreamProcessor, topics_of_kind
 
+# By default, a short run may end before it purges the repartition topic, and the cache writes only
+# the last total of each commit.
+_SETTINGS = "repartition.purge.interval.ms=1\nstatestore.cache.max.bytes=0\n"
+
 
 class KafkaStreams(StreamProcessor):
     title = "Kafka Streams"
     version = "4.4.0"
+    guarantees = ("exactly_once_v2", "at_least_once")
 
     @property
     def _installed(self) -> Path:
@@ -23,8 +28,7 @@ class KafkaStreams(StreamProcessor):
 
     def command(self, example: str, local: Path) -> list[str]:
         settings = local / "streams.properties"
-        # By default, a short run may end before it purges the repartition topic.
-        settings.write_text(f"{example}state.dir={local}/state\nrepartition.purge.interval.ms=1\n")
+        settings.write_text(f"{example}state.dir={local}/state\n{_SETTINGS}")
         return [*java_job("WordCount", self._installed, local), str(settings)]
 
     def check(self, cluster: Cluster) -> dict[str, Any]:

@@ -27,10 +27,11 @@ class Section:
     example: str
     unsupported: tuple[Unsupported, ...]
 
-    def example_for(self, bootstrap: str, change: Unsupported | None = None) -> str:
-        """Return the example with a cluster's address, and optionally an unsupported setting."""
+    def example_for(self, bootstrap: str, change: tuple[str, str] | None = None) -> str:
+        """Return the example with a cluster's address. ``change`` is one of the example's settings
+        and its replacement."""
         text = self.example.replace(_ADDRESS, bootstrap)
-        return text.replace(change.instead, change.setting) if change else text
+        return text.replace(*change) if change else text
 
 
 def section(title: str) -> Section:

@@ -10,6 +10,7 @@ from tools.ecosystem.word_count import StreamProcessor
 class QuixStreams(StreamProcessor):
     title = "Quix Streams"
     version = "3.28.1"
+    guarantees = ('"exactly-once"', '"at-least-once"')
 
     @property
     def _installed(self) -> Path:

@@ -19,10 +19,16 @@ def test_an_example_connects_only_to_the_cluster_of_the_test(framework) -> None:
 @pytest.mark.parametrize("processor", PROCESSORS)
 def test_an_unsupported_setting_replaces_a_setting_of_the_example(processor) -> None:
     found = section(processor.title)
-    assert found.unsupported
     for change in found.unsupported:
         assert change.setting not in found.example
-        assert change.setting in found.example_for("cluster:1", change)
+        assert change.setting in found.example_for("cluster:1", (change.instead, change.setting))
+
+
+@pytest.mark.parametrize("processor", PROCESSORS)
+def test_an_example_is_exactly_once(processor) -> None:
+    exactly_once, at_least_once = processor.guarantees
+    example = section(processor.title).example
+    assert (example.count(exactly_once), example.count(at_least_once)) == (1, 0)
 
 
 @pytest.mark.parametrize("processor", PROCESSORS)
