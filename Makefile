@@ -105,7 +105,7 @@ migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and c
 	@$(BIN)/python -m tools.migration
 
 .PHONY: ecosystem
-ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a cluster: ONLY PROGRAMS KARAPACE
+ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a cluster: ONLY PROGRAMS FOLDER KARAPACE
 	@$(BIN)/python -m tools.ecosystem
 
 .PHONY: test-unit

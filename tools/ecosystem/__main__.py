@@ -6,6 +6,7 @@ Variables:
 
 - ONLY: the frameworks to run, separated by commas.
 - PROGRAMS: a folder in which to keep the downloads for the next run.
+- FOLDER: a new folder in which to keep the data and the logs.
 - KARAPACE: the Python of a virtual environment with Karapace. Without it, Karapace is skipped.
 """
 
@@ -55,10 +56,11 @@ def main() -> int:
         progress(f"ONLY: unknown {', '.join(sorted(unknown))}; known: {', '.join(FRAMEWORKS)}")
         return 2
     results, skipped = {}, []
-    with tempfile.TemporaryDirectory(prefix="millstream-ecosystem-") as folder:
-        programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
+    with tempfile.TemporaryDirectory(prefix="millstream-ecosystem-") as temporary:
+        programs = Path(os.environ.get("PROGRAMS") or temporary).absolute()
+        folder = Path(os.environ.get("FOLDER") or temporary).absolute()
         for name in dict.fromkeys(chosen):
-            framework = FRAMEWORKS[name](programs, Path(folder, name))
+            framework = FRAMEWORKS[name](programs, folder / name)
             if reason := framework.reason_to_skip():
                 progress(f"skipping {framework.title}: {reason}")
                 skipped.append(name)

@@ -46,21 +46,29 @@ class Cluster:
             for index, value in enumerate(values):
                 producer.send(topic, value.encode(), partition=index % PARTITIONS)
 
-    def records(self, topic: str) -> list[tuple[bytes, bytes]]:
-        """Return all committed keys and values, in order within each partition."""
-        ends, read = self.offsets(topic, OffsetSpec.latest()), []
-        with Consumer.from_config(self._config | {"auto.offset.reset": "earliest"}) as consumer:
+    def records(self, topic: str, isolation: str = "read_committed") -> list[tuple[bytes, bytes]]:
+        """Return all keys and values, in order within each partition."""
+        ends, read = self.offsets(topic, OffsetSpec.latest(), isolation), []
+        settings = {"auto.offset.reset": "earliest", "isolation.level": isolation}
+        with Consumer.from_config(self._config | settings) as consumer:
             consumer.assign(list(ends))
             while any(consumer.position(partition) < end for partition, end in ends.items()):
                 for records in consumer.getmany(timeout_ms=100).values():
                     read += [(record.key, record.value) for record in records]
         return read
 
-    def offsets(self, topic: str, spec: OffsetSpec) -> dict[TopicPartition, int]:
+    def offsets(
+        self, topic: str, spec: OffsetSpec, isolation: str = "read_committed"
+    ) -> dict[TopicPartition, int]:
         (described,) = self._admin.describe_topics([topic])
         wanted = {TopicPartition(topic, one.partition): spec for one in described.partitions}
-        found = self._admin.list_offsets(wanted, isolation_level="read_committed")
+        found = self._admin.list_offsets(wanted, isolation_level=isolation)
         return {key: one.offset for key, one in found.items()}
+
+    def is_stable(self, topic: str) -> bool:
+        """Return whether the topic has no open transaction."""
+        stable = self.offsets(topic, OffsetSpec.latest())
+        return stable == self.offsets(topic, OffsetSpec.latest(), "read_uncommitted")
 
     def lag(self, group: str, topic: str) -> int:
         """Return the number of records after the group's committed offsets."""

@@ -45,12 +45,18 @@ class StreamProcessor(Framework):
         expected = Counter(_WORDS)
         self._count_at_least_once(cluster, expected)
         kills = self._count_exactly_once(cluster, expected)
+        aborted = len(cluster.records(_OUTPUT, "read_uncommitted")) - expected.total()
         self._check_internal_topics(cluster)
         unsupported = section(self.title).unsupported
         for change in unsupported:
             self._check_failure(cluster, change)
-        figures = {"records": expected.total(), "kills": kills, "errors": len(unsupported)}
-        return {"version": self.version, **figures}
+        return {
+            "version": self.version,
+            "records": expected.total(),
+            "aborted_totals": aborted,
+            "kills": kills,
+            "errors": len(unsupported),
+        }
 
     def _start(
         self, cluster: Cluster, change: tuple[str, str] | None = None, *, keep_state: bool = False
@@ -60,7 +66,8 @@ class StreamProcessor(Framework):
             shutil.rmtree(local)
         local.mkdir(exist_ok=True)
         example = section(self.title).example_for(cluster.kafka_bootstrap, change)
-        return running(self.command(example, local), local / "job.log")
+        number = len(list(self.folder.glob("job-*.log"))) + 1
+        return running(self.command(example, local), self.folder / f"job-{number}.log")
 
     def _count_at_least_once(self, cluster: Cluster, expected: Counter[str]) -> None:
         progress("counting at least once, without failures")
@@ -90,6 +97,8 @@ class StreamProcessor(Framework):
         """Let the job process all input, stop it, and check everything that it has ever written."""
         job.wait_until("all input was committed", lambda: cluster.lag(_GROUP, _INPUT) == 0)
         job.wait_until("all totals arrived", lambda: len(_totals(cluster)) >= expected.total())
+        # An open transaction would hide later duplicates from the check.
+        job.wait_until("no transaction was open", partial(cluster.is_stable, _OUTPUT))
         self.stop(job)
         check_totals(_totals(cluster), expected)
 
