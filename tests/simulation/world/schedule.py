@@ -40,7 +40,7 @@ _DRAIN_S = 120.0
 _UNAIDED_S = 30.0
 _STEP_S = 0.25
 # Longer than any transaction timeout, with the failover of its coordinator.
-_STABLE_S = 60.0
+_STABLE_S = 40.0
 # Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
 # them, or they are excused record by record.
 _NEVER_EXCUSED = frozenset({"lost-write", "unseen", "phantom", "G1a"})
@@ -285,11 +285,13 @@ class _Schedule:
             for program in programs:
                 program.stop()
             self._until(
-                lambda own=programs: not any(one.running for one in own), _DRAIN_S, "programs-stuck"
+                lambda own=programs: not any(one.running for one in own),
+                _STABLE_S,
+                "programs-stuck",
             )
             topics = self._plan.topics[: 1 if programs is transactions.producers else None]
             self._until(partial(self._is_stable, topics), _STABLE_S, "stable-offset-stuck")
-            self._until(self._all_processed, _DRAIN_S, "processors-stuck")
+            self._until(self._all_processed, _STABLE_S, "processors-stuck")
         self._until(self._settled, _DRAIN_S, "not-settled")
 
     def _is_stable(self, topics: Sequence[TopicPlan]) -> bool:

@@ -94,7 +94,8 @@ def _pairs(parts: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 def all_mutants() -> list[Mutant]:
     """Every mutant, in order."""
-    return [Mutant.read(path) for path in sorted(FOLDER.glob("*.diff"))]
+    paths = sorted(FOLDER.glob("*.diff"), key=lambda path: int(path.name.partition("-")[0]))
+    return [Mutant.read(path) for path in paths]
 
 
 def copy_packages(target: Path) -> None:

@@ -51,15 +51,15 @@ def _transaction_coordinators_die(random: Random) -> Plan:
 
 
 def _abandoned_transactions(random: Random) -> Plan:
-    """Producers die for good. Their coordinators then die too, and the next ones have wrong
-    clocks."""
+    """Producers die for good. Their coordinators then die too, and one of them had a clock that was
+    ahead."""
     at = _FIRST_S + random.uniform(0, 0.5)
-    faults = [Fault(at, "kill_program", number, lasts_s=6.0) for number in range(2)]
-    faults += [Fault(1.5, "coordinator_clock", number, amount=1.0) for number in range(2)]
+    faults = [Fault(at, "kill_program", number, lasts_s=600.0) for number in range(2)]
+    faults += [Fault(1.0, "coordinator_clock", amount=1.0)]
     faults += [Fault(at + 0.5, "kill_coordinator", 0, lasts_s=0.5)]
     faults += [Fault(at + 2.0, "kill_coordinator", 1, lasts_s=0.5)]
     busy = {"timeout_ms": 4_000, "pause_s": 0.01, "work_s": 0.5}
-    return _plan(faults, replace(_SDK, **busy), replace(_KAFKA, **busy))
+    return _plan(faults, replace(_SDK, **busy), replace(_KAFKA, **busy), lasts_s=6.0)
 
 
 def _zombie_producers(random: Random) -> Plan:
@@ -83,15 +83,37 @@ def _frozen_processors(random: Random) -> Plan:
     return _with_processors(_plan(faults), random.choice(("grpc", "classic", "consumer")))
 
 
+def _processors_cut_off(random: Random) -> Plan:
+    """The sessions of the SDK's consumers expire by their own clocks while their offsets are in
+    flight, because the coordinators restart."""
+    faults = [
+        Fault(at, "kill_coordinator", number, lasts_s=1.6)
+        for _, at in _times(random, 3, 5.0)
+        for number in range(2)
+    ]
+    return _with_processors(_plan(faults), "grpc")
+
+
+def _undeliverable_batches(random: Random) -> Plan:
+    """Two of three brokers are down for longer than a producer retries a batch, but not for as long
+    as its transaction may last."""
+    at = _FIRST_S + random.uniform(0, 0.5)
+    faults = [Fault(at, "kill", broker, lasts_s=4.5) for broker in range(2)]
+    hasty = replace(_SDK, timeout_ms=20_000, patience_ms=4_000, pause_s=0.01, abort_share=0.0)
+    return _plan(faults, *(replace(hasty, transactional_id=f"sdk{one}") for one in range(4)))
+
+
 def _late_produce_requests(random: Random) -> Plan:
     """Produce requests arrive around the end of their transactions, and their verification is
-    slow."""
+    slow. The producers pause for long, so that no later marker ends a transaction that hangs."""
     faults = [
-        Fault(at, "late_produce", amount=random.random() ** 0.5, lasts_s=random.uniform(0.01, 0.5))
-        for _, at in _times(random, 16, 0.6)
+        Fault(at, "late_produce", number, 0, random.random() ** 0.3, random.uniform(0.01, 0.2))
+        for _, at in _times(random, 12, 0.3)
+        for number in range(8)
     ]
-    faults += [Fault(6.0, "delay_joins", 0, broker, 0.1, 6.0) for broker in range(3)]
-    return _plan(faults, replace(_KAFKA, work_s=0.05, pause_s=0.2))
+    faults += [Fault(3.0, "delay_joins", 0, broker, 0.1, 3.0) for broker in range(3)]
+    idle = replace(_KAFKA, work_s=0.2, pause_s=1.0)
+    return _plan(faults, *(replace(idle, transactional_id=f"kafka{one}") for one in range(8)))
 
 
 def _late_markers(random: Random) -> Plan:
@@ -147,6 +169,17 @@ def _markers_truncated(random: Random) -> Plan:
     return _plan(faults, *programs, lag_ms=10_000)
 
 
+def _compacted_transactions(random: Random) -> Plan:
+    """Leaders change and brokers restart while compaction removes aborted records and markers. One
+    producer's transactions span several segments."""
+    faults = []
+    for turn, at in _times(random, 5, 2.0):
+        faults += [Fault(at, "move_leader"), Fault(at + 0.9, "kill", turn, lasts_s=0.1)]
+    bulky = {"bytes_max": 30_000, "pause_s": 0.02, "abort_share": 0.5}
+    programs = replace(_SDK, work_s=1.0, **bulky), replace(_KAFKA, work_s=0.1, **bulky)
+    return _plan(faults, *programs, partitions=1, compacted=True)
+
+
 TRANSACTION_SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -160,5 +193,8 @@ TRANSACTION_SCENES: dict[str, Callable[[Random], Plan]] = {
         _power_during_transactions,
         _brokers_restart_in_transactions,
         _markers_truncated,
+        _processors_cut_off,
+        _undeliverable_batches,
+        _compacted_transactions,
     )
 }
