@@ -85,11 +85,7 @@ class OwnUsage:
         """Return the age of the oldest open transaction in each led partition that has one."""
         response, now_ms = pb.GetTransactionAgesResponse(), self._context.clock.wall_ms()
         for (topic_id, number), replica in self._replicas.by_key.items():
-            state, unstable = replica.state, replica.log.unstable
-            if not (unstable.starts and state.leading):
-                continue
-            if oldest := unstable.oldest(state.high_watermark):
-                age_ms = max(0, now_ms - oldest.start_timestamp_ms)
+            if (age_ms := replica.transaction_age_ms(now_ms)) is not None:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
         return response
 

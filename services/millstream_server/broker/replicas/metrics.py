@@ -270,16 +270,12 @@ class BrokerMetrics(Collector):
         now_ms = replicas.context.clock.wall_ms()
         highest: dict[tuple[str, ...], tuple[int, int]] = {}
         for replica in tuple(replicas.by_key.values()):
-            state, unstable = replica.state, replica.log.unstable
-            if (
-                unstable.starts
-                and state.leading
-                and (oldest := unstable.oldest(state.high_watermark))
-            ):
+            if (own_age_ms := replica.transaction_age_ms(now_ms)) is not None:
+                state = replica.state
                 key = (state.topic, str(state.number))[: len(labels)]
                 age_ms, lag = highest.get(key, (0, 0))
                 highest[key] = (
-                    max(age_ms, now_ms - oldest.start_timestamp_ms),
+                    max(age_ms, own_age_ms),
                     max(lag, state.high_watermark - replica.last_stable_offset),
                 )
         ages = GaugeMetricFamily(

@@ -390,6 +390,16 @@ class Replica:
         high_watermark, log = self.state.high_watermark, self.log
         return log.stable_offset(high_watermark) if log.unstable.starts else high_watermark
 
+    def transaction_age_ms(self, now_ms: int) -> int | None:
+        """Return the age of the oldest transaction that holds back the last stable offset, or None
+        if there is none or this replica is not the leader. ``now_ms`` is wall-clock time. Any
+        thread may call this."""
+        state, unstable = self.state, self.log.unstable
+        if not (unstable.starts and state.leading):
+            return None
+        oldest = unstable.oldest(state.high_watermark)
+        return None if oldest is None else max(0, now_ms - oldest.start_timestamp_ms)
+
     def check_readable(self) -> None:
         """Raise ServiceError unless this replica is the leader and its log is online."""
         if self.log.failure is not None:

@@ -24,11 +24,13 @@ NOT_FOR_CLIENTS = (
 ALLOWED_FUNCTIONS = {
     "broker/replicas/reader.py": {"end_offset"},
     # The replica notifies listeners, and a follower checks whether it has caught up.
-    # It also computes the last stable offset, and acknowledges a duplicate marker.
+    # It also computes the last stable offset and the age of the transaction that holds it back,
+    # and acknowledges a duplicate marker.
     "broker/replicas/replica.py": {
         "deliver",
         "truncated_offset",
         "last_stable_offset",
+        "transaction_age_ms",
         "append_marker",
     },
     # These functions fill in the response field that reports the high watermark.
