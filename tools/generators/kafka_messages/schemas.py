@@ -91,9 +91,8 @@ class Field:
     kind: str | None
     structure: type | None
     array: bool
-    # True if kio accepts None. A fixed-width field then has a special value, and is not nullable.
+    # True if kio accepts None.
     optional: bool
-    nullable: bool
     tag: int | None
     # As source text.
     default: str
@@ -101,6 +100,11 @@ class Field:
     @property
     def fixed(self):
         return self.kind in FIXED and not self.array
+
+    @property
+    def nullable(self):
+        """A fixed-width field has a special value instead of a null."""
+        return self.optional and not self.fixed
 
 
 def versions(api):
@@ -140,7 +144,6 @@ def _field(described):
         structure=None if kind else hint,
         array=array,
         optional=optional,
-        nullable=optional and (array or kind not in FIXED),
         tag=described.metadata.get("tag"),
         default="",
     )
