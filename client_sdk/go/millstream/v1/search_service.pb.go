@@ -454,9 +454,11 @@ type SearchProgress struct {
 	// Sentences for people about parts of the query that are valid, but probably do not mean what was intended, such as `service:shop`.
 	Hints []string `protobuf:"bytes,11,rep,name=hints,proto3" json:"hints,omitempty"`
 	// The `hints` about negated terms. Such a mistake causes too many hits instead of too few.
-	NegatedHints  []string `protobuf:"bytes,12,rep,name=negated_hints,json=negatedHints,proto3" json:"negated_hints,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NegatedHints []string `protobuf:"bytes,12,rep,name=negated_hints,json=negatedHints,proto3" json:"negated_hints,omitempty"`
+	// Sentences for people about records that open transactions hide. Show them even if there are hits.
+	TransactionHints []string `protobuf:"bytes,13,rep,name=transaction_hints,json=transactionHints,proto3" json:"transaction_hints,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
@@ -569,6 +571,13 @@ func (x *SearchProgress) GetHints() []string {
 func (x *SearchProgress) GetNegatedHints() []string {
 	if x != nil {
 		return x.NegatedHints
+	}
+	return nil
+}
+
+func (x *SearchProgress) GetTransactionHints() []string {
+	if x != nil {
+		return x.TransactionHints
 	}
 	return nil
 }
@@ -692,7 +701,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05countB\x12\n" +
-	"\x10_bucket_start_ms\"\xf9\x03\n" +
+	"\x10_bucket_start_ms\"\xa6\x04\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -707,7 +716,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\buntil_ms\x18\n" +
 	" \x01(\x03H\x02R\auntilMs\x88\x01\x01\x12\x14\n" +
 	"\x05hints\x18\v \x03(\tR\x05hints\x12#\n" +
-	"\rnegated_hints\x18\f \x03(\tR\fnegatedHintsB\r\n" +
+	"\rnegated_hints\x18\f \x03(\tR\fnegatedHints\x12+\n" +
+	"\x11transaction_hints\x18\r \x03(\tR\x10transactionHintsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\xad\x01\n" +

@@ -83,6 +83,8 @@ class SearchProgress:
     hints: tuple[str, ...] = ()
     # The hints about negated terms. Such a mistake causes too many hits instead of too few.
     negated_hints: tuple[str, ...] = ()
+    # Sentences about records that open transactions hide from the search.
+    transaction_hints: tuple[str, ...] = ()
 
 
 class SearchPage(NamedTuple):
@@ -137,6 +139,7 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         _optional(progress, "until_ms"),
         tuple(progress.hints),
         tuple(progress.negated_hints),
+        tuple(progress.transaction_hints),
     )
 
 

@@ -251,8 +251,9 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
-            hints=[*(one.text for one in self._hints), *_transaction_hints(position.ranges)],
+            hints=[one.text for one in self._hints],
             negated_hints=[one.text for one in self._hints if one.is_negated],
+            transaction_hints=_transaction_hints(position.ranges),
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
@@ -267,7 +268,10 @@ def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
     where = f"{hidden[0].topic}:{hidden[0].number}"
     if len(hidden) > 1:
         where = f"{len(hidden)} partitions, such as {where},"
-    return [f"The newest lines of {where} are hidden until an open transaction commits or aborts."]
+    return [
+        f"The newest lines of {where} are hidden until an open transaction commits or aborts. "
+        f"See `millstream transaction list --topic {hidden[0].topic}`."
+    ]
 
 
 def _failure_of(

@@ -26,7 +26,7 @@ def follow(session: Session, form: str, since_ms: int | None, last: int | None) 
         if progress.following and not has_caught_up:
             has_caught_up = True
             writer.write(stored[::-1])
-            for hint in progress.hints:
+            for hint in (*progress.transaction_hints, *progress.hints):
                 session.screen.hint(hint)
             _note_waiting(session)
         writer.write(hits)

@@ -17,6 +17,7 @@ _TOPIC = re.compile(r"\w[\w.-]*\*?", re.ASCII)
 
 def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
     """Yield the hints for a finished search, whose query consists of these arguments."""
+    yield from session.progress.transaction_hints
     if session.hits:
         yield from session.progress.negated_hints
         return

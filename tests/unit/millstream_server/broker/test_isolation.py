@@ -171,7 +171,7 @@ def test_a_search_finds_only_stable_records_and_mentions_the_hidden_ones(channel
     responses = list(search(channel, newest_first=newest_first))
     offsets = [hit.record.offset for one in responses for hit in one.hits]
     assert offsets == sorted(STABLE, reverse=newest_first)
-    [hint] = responses[-1].progress.hints
+    [hint] = responses[-1].progress.transaction_hints
     assert "mixed:0 are hidden until an open transaction" in hint
 
 

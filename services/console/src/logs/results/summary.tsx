@@ -129,7 +129,11 @@ export function Problems({ search }: { search: RunningSearch }) {
   const source = hits.failure ? hits : counts;
   const gaps = hits.gaps.length ? hits.gaps : counts.gaps;
   const isEmpty = !hits.lines.length && hits.activity !== "searching";
-  const hints = (isEmpty ? hits.progress?.hints : hits.progress?.negatedHints) ?? [];
+  const queryHints = (isEmpty ? hits.progress?.hints : hits.progress?.negatedHints) ?? [];
+  // In a live search with lines, the notice would come and go with every transaction.
+  const isFlowing = hits.progress?.following && !isEmpty;
+  const hidden = isFlowing ? [] : (hits.progress?.transactionHints ?? []);
+  const hints = [...hidden, ...queryHints];
   const message = escaped(source.failure?.message ?? "").replace(/^query: column/, "Column");
   return (
     <>
