@@ -394,10 +394,16 @@ def _fenced(name: str) -> ServiceError:
 def _outdated(name: str, one: Transaction) -> ServiceError:
     """The error for a request with the running producer's previous epoch."""
     if one.previous_outcome is Phase.COMPLETE_ABORT:
+        # The cause is not stored. The margin allows for the different clocks of the timer and the
+        # record.
+        is_early = one.updated_ms - one.started_ms < one.timeout_ms * 0.9
+        cause = (
+            "by an operator or by its producer, before its timeout"
+            if is_early
+            else f"at its timeout of {one.timeout_ms} ms, or earlier by an operator or its producer"
+        )
         return ServiceError(
-            Reason.TRANSACTION_ABORTED,
-            f"the transaction of {name!r} has been aborted: it was open for longer than its "
-            f"timeout of {one.timeout_ms} ms, or its producer or an operator aborted it",
+            Reason.TRANSACTION_ABORTED, f"the transaction of {name!r} has been aborted {cause}"
         )
     return ServiceError(
         Reason.INVALID_PRODUCER_EPOCH, f"the producer of {name!r} already has a newer epoch"

@@ -203,7 +203,9 @@ def test_the_timeout_counts_from_the_start_and_the_producer_can_continue(kafka):
     assert bench.outcomes == []
     bench.wait(1)
     assert bench.outcomes == [Outcome.TIMED_OUT]
-    assert reason_of(bench.end, producer, kafka=kafka) is Reason.TRANSACTION_ABORTED
+    with pytest.raises(ServiceError, match=f"at its timeout of {TIMEOUT_MS} ms") as raised:
+        bench.end(producer, kafka=kafka)
+    assert raised.value.reason is Reason.TRANSACTION_ABORTED
     assert bench.end(producer, commit=False, kafka=kafka) == (7, 1)
     bench.complete()
     assert bench.init(producer) == (7, 1)
