@@ -127,6 +127,20 @@ def test_descriptions_omit_what_the_user_may_not_describe(secured, producer, nam
     producer.commit_transaction()
 
 
+def test_a_group_hides_the_pending_offsets_of_other_topics(secured, admin, producer, name, token):
+    partition = TopicPartition(name, 0)
+    with Consumer(
+        bootstrap_servers=secured.addresses, token=token, group_id=name, enable_auto_commit=False
+    ) as consumer:
+        consumer.assign([partition])
+        producer.send_offsets(consumer, {partition: 0})
+    limited = secured.token(f"not-{name}", ("DESCRIBE", f"group:{name}"))
+    with Admin(bootstrap_servers=secured.addresses, token=limited) as other:
+        assert other.describe_groups([name])[0].pending_offsets == ()
+    assert admin.describe_groups([name])[0].pending_offsets == (partition,)
+    producer.commit_transaction()
+
+
 def test_not_even_a_super_user_may_write_to_the_state_topic(secured, producer):
     producer.commit_transaction()
     assert produce_error(secured.admin, topic_id(secured, STATE)) is Reason.INTERNAL_TOPIC

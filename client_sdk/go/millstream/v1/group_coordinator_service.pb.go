@@ -2345,9 +2345,11 @@ type DescribeGroupResponse struct {
 	// Number of the shard.
 	Shard uint32 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
 	// The causes of the last 50 rebalances since this coordinator loaded the group, oldest first.
-	History       []*GroupChange `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History []*GroupChange `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`
+	// The partitions for which an open transaction has an offset. Their next owner starts to read when that transaction has ended.
+	PendingOffsets []*TopicPartitions `protobuf:"bytes,8,rep,name=pending_offsets,json=pendingOffsets,proto3" json:"pending_offsets,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DescribeGroupResponse) Reset() {
@@ -2425,6 +2427,13 @@ func (x *DescribeGroupResponse) GetShard() uint32 {
 func (x *DescribeGroupResponse) GetHistory() []*GroupChange {
 	if x != nil {
 		return x.History
+	}
+	return nil
+}
+
+func (x *DescribeGroupResponse) GetPendingOffsets() []*TopicPartitions {
+	if x != nil {
+		return x.PendingOffsets
 	}
 	return nil
 }
@@ -3216,7 +3225,7 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.millstream.v1.GroupStateR\x05state\x12!\n" +
 	"\fmember_count\x18\x03 \x01(\rR\vmemberCount\"1\n" +
 	"\x14DescribeGroupRequest\x12\x19\n" +
-	"\bgroup_id\x18\x01 \x01(\tR\agroupId\"\xa2\x02\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\"\xeb\x02\n" +
 	"\x15DescribeGroupResponse\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.millstream.v1.GroupStateR\x05state\x12\x1f\n" +
@@ -3225,7 +3234,8 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\bassignor\x18\x04 \x01(\tR\bassignor\x124\n" +
 	"\amembers\x18\x05 \x03(\v2\x1a.millstream.v1.GroupMemberR\amembers\x12\x14\n" +
 	"\x05shard\x18\x06 \x01(\rR\x05shard\x124\n" +
-	"\ahistory\x18\a \x03(\v2\x1a.millstream.v1.GroupChangeR\ahistory\"\xdc\x01\n" +
+	"\ahistory\x18\a \x03(\v2\x1a.millstream.v1.GroupChangeR\ahistory\x12G\n" +
+	"\x0fpending_offsets\x18\b \x03(\v2\x1e.millstream.v1.TopicPartitionsR\x0ependingOffsets\"\xdc\x01\n" +
 	"\vGroupChange\x12!\n" +
 	"\ftimestamp_ms\x18\x01 \x01(\x03R\vtimestampMs\x127\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1f.millstream.v1.AssignmentReasonR\x06reason\x12\x1f\n" +
@@ -3413,37 +3423,38 @@ var file_millstream_v1_group_coordinator_service_proto_depIdxs = []int32{
 	1,  // 34: millstream.v1.DescribeGroupResponse.state:type_name -> millstream.v1.GroupState
 	34, // 35: millstream.v1.DescribeGroupResponse.members:type_name -> millstream.v1.GroupMember
 	33, // 36: millstream.v1.DescribeGroupResponse.history:type_name -> millstream.v1.GroupChange
-	0,  // 37: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
-	5,  // 38: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
-	5,  // 39: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
-	37, // 40: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
-	1,  // 41: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
-	38, // 42: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
-	2,  // 43: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
-	17, // 44: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
-	20, // 45: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
-	22, // 46: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
-	24, // 47: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
-	26, // 48: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
-	28, // 49: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
-	31, // 50: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
-	35, // 51: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
-	39, // 52: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
-	3,  // 53: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
-	18, // 54: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
-	21, // 55: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
-	23, // 56: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
-	25, // 57: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
-	27, // 58: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
-	29, // 59: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
-	32, // 60: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
-	36, // 61: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
-	40, // 62: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
-	53, // [53:63] is the sub-list for method output_type
-	43, // [43:53] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	5,  // 37: millstream.v1.DescribeGroupResponse.pending_offsets:type_name -> millstream.v1.TopicPartitions
+	0,  // 38: millstream.v1.GroupChange.reason:type_name -> millstream.v1.AssignmentReason
+	5,  // 39: millstream.v1.GroupMember.owned:type_name -> millstream.v1.TopicPartitions
+	5,  // 40: millstream.v1.GroupMember.target:type_name -> millstream.v1.TopicPartitions
+	37, // 41: millstream.v1.DescribeLagResponse.groups:type_name -> millstream.v1.GroupLag
+	1,  // 42: millstream.v1.GroupLag.state:type_name -> millstream.v1.GroupState
+	38, // 43: millstream.v1.GroupLag.partitions:type_name -> millstream.v1.PartitionLag
+	2,  // 44: millstream.v1.GroupCoordinatorService.Session:input_type -> millstream.v1.SessionRequest
+	17, // 45: millstream.v1.GroupCoordinatorService.FetchOffsets:input_type -> millstream.v1.FetchOffsetsRequest
+	20, // 46: millstream.v1.GroupCoordinatorService.CommitOffsets:input_type -> millstream.v1.CommitOffsetsRequest
+	22, // 47: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:input_type -> millstream.v1.CommitTransactionOffsetsRequest
+	24, // 48: millstream.v1.GroupCoordinatorService.ResetOffsets:input_type -> millstream.v1.ResetOffsetsRequest
+	26, // 49: millstream.v1.GroupCoordinatorService.DeleteOffsets:input_type -> millstream.v1.DeleteOffsetsRequest
+	28, // 50: millstream.v1.GroupCoordinatorService.ListGroups:input_type -> millstream.v1.ListGroupsRequest
+	31, // 51: millstream.v1.GroupCoordinatorService.DescribeGroup:input_type -> millstream.v1.DescribeGroupRequest
+	35, // 52: millstream.v1.GroupCoordinatorService.DescribeLag:input_type -> millstream.v1.DescribeLagRequest
+	39, // 53: millstream.v1.GroupCoordinatorService.DeleteGroup:input_type -> millstream.v1.DeleteGroupRequest
+	3,  // 54: millstream.v1.GroupCoordinatorService.Session:output_type -> millstream.v1.SessionResponse
+	18, // 55: millstream.v1.GroupCoordinatorService.FetchOffsets:output_type -> millstream.v1.FetchOffsetsResponse
+	21, // 56: millstream.v1.GroupCoordinatorService.CommitOffsets:output_type -> millstream.v1.CommitOffsetsResponse
+	23, // 57: millstream.v1.GroupCoordinatorService.CommitTransactionOffsets:output_type -> millstream.v1.CommitTransactionOffsetsResponse
+	25, // 58: millstream.v1.GroupCoordinatorService.ResetOffsets:output_type -> millstream.v1.ResetOffsetsResponse
+	27, // 59: millstream.v1.GroupCoordinatorService.DeleteOffsets:output_type -> millstream.v1.DeleteOffsetsResponse
+	29, // 60: millstream.v1.GroupCoordinatorService.ListGroups:output_type -> millstream.v1.ListGroupsResponse
+	32, // 61: millstream.v1.GroupCoordinatorService.DescribeGroup:output_type -> millstream.v1.DescribeGroupResponse
+	36, // 62: millstream.v1.GroupCoordinatorService.DescribeLag:output_type -> millstream.v1.DescribeLagResponse
+	40, // 63: millstream.v1.GroupCoordinatorService.DeleteGroup:output_type -> millstream.v1.DeleteGroupResponse
+	54, // [54:64] is the sub-list for method output_type
+	44, // [44:54] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_group_coordinator_service_proto_init() }

@@ -84,6 +84,7 @@ async def describe_groups(operation: Operation, group_ids: Iterable[str]) -> lis
             response.shard,
             node_from_proto(found.node),
             tuple(map(_change, response.history)),
+            _flat(response.pending_offsets),
         )
 
     return await for_each(group_ids, describe)

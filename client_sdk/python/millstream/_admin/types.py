@@ -202,7 +202,8 @@ class GroupChange:
 
 @dataclass(frozen=True, slots=True)
 class GroupDescription:
-    """A consumer group and its members. ``history`` lists its recent rebalances, oldest first."""
+    """A consumer group and its members. ``history`` lists its recent rebalances, oldest first.
+    ``pending_offsets`` are the partitions for which an open transaction has an offset."""
 
     group_id: str
     state: str
@@ -212,6 +213,7 @@ class GroupDescription:
     shard: int
     coordinator: NodeInfo
     history: tuple[GroupChange, ...] = ()
+    pending_offsets: tuple[TopicPartition, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

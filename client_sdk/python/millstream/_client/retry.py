@@ -11,13 +11,14 @@ from millstream._errors import (
     TimedOutError,
     UnknownPartitionError,
     UnknownTopicError,
+    UnstableOffsetCommitError,
 )
 
 _JITTER = 0.2
 _DOUBLINGS_MAX = 30
-# Streams retry these errors, because their metadata may be out of date. For a unary call they are
-# final.
-_ANSWERS = (UnknownTopicError, UnknownPartitionError)
+# These retriable errors are final for a unary call. Streams retry the first two, because their
+# metadata may be out of date. A consumer retries the last one itself, and reports a long wait.
+_ANSWERS = (UnknownTopicError, UnknownPartitionError, UnstableOffsetCommitError)
 
 
 # The longest pause between attempts to reach a server. It is short, because a restarted server does

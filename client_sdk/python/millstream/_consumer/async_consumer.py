@@ -577,7 +577,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
         Raises the error of the first offset that could not be committed. With
         ``asynchronous=True``, the call does not wait for the result, and failures are logged
-        instead.
+        instead. Raises InvalidTransactionStateError once a transaction has used this consumer.
         """
         done = offsets if isinstance(offsets, ConsumerRecord) else message
         if done is not None:

@@ -387,8 +387,10 @@ class ConsumerCore:
         """Commit the given offsets, or with None the positions of all partitions.
 
         Without offsets, this raises UnknownMemberError if partitions were lost and the application
-        has not been notified yet.
+        has not been notified yet. Raises InvalidTransactionStateError once a transaction has used
+        this consumer.
         """
+        self.transaction_offsets.check_plain_commit()
         self.delivery.update_position()
         lost = self.rebalance_events.unreported_losses()
         if offsets is None and lost:

@@ -3,6 +3,8 @@
 This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
+import math
+import shlex
 from collections.abc import Callable, Iterable, Mapping
 
 from millstream._client import methods
@@ -10,7 +12,12 @@ from millstream._client.offsets import TopicPartition
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
 from millstream._consumer.effects import Call
 from millstream._consumer.offset_lookups import EARLIEST, LATEST, OffsetLookups
-from millstream._errors import MillstreamError, NoCommittedOffsetError, OffsetOutOfRangeError
+from millstream._errors import (
+    MillstreamError,
+    NoCommittedOffsetError,
+    OffsetOutOfRangeError,
+    UnstableOffsetCommitError,
+)
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
 from millstream._group.ownership import by_topic
@@ -19,6 +26,8 @@ from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
 _log = get_logger("millstream.offsets")
 _POLICIES = {"earliest": EARLIEST, "latest": LATEST}
+# A running producer ends its transaction much sooner after it has sent the offsets.
+_PENDING_WARNING_MS = 5_000
 
 
 class StartingOffsets:
@@ -46,6 +55,8 @@ class StartingOffsets:
         self._wanted: dict[TopicPartition, Partition] = {}
         self._under_way = False
         self._retry_at_ms = 0
+        # When to warn about the pending offsets that delay the start, or None if there are none.
+        self._warn_at_ms: float | None = None
         # The id under which each topic was last started.
         self._topic_ids: dict[str, bytes] = {}
         # The topic ids from before the last restore, and the partitions whose position it
@@ -173,7 +184,10 @@ class StartingOffsets:
         ) -> None:
             self._under_way = False
             waiting = [one for name, one in asked.items() if self._wanted.get(name) is one]
+            if isinstance(error, UnstableOffsetCommitError):
+                self._note_pending(now_ms)
             if response is not None:
+                self._warn_at_ms = None
                 self._start(waiting, response.offsets, now_ms)
             elif error is not None and error.retriable:
                 self._retry_at_ms = now_ms + max(self._backoff_ms, error.retry_after_ms)
@@ -186,6 +200,19 @@ class StartingOffsets:
                     partition.fail(error)
 
         return Call(methods.FETCH_OFFSETS, request, True, self._call_timeout_ms, answered)
+
+    def _note_pending(self, now_ms: int) -> None:
+        """Warn once if an open transaction keeps the consumer from starting."""
+        if self._warn_at_ms is None:
+            self._warn_at_ms = now_ms + _PENDING_WARNING_MS
+        elif now_ms >= self._warn_at_ms:
+            self._warn_at_ms = math.inf
+            _log.warning(
+                "the consumer cannot start to read until an open transaction with offsets of group"
+                " %s commits, aborts or times out; see `millstream transaction list --group %s`",
+                self._group_id,
+                shlex.quote(self._group_id),
+            )
 
     def _start(
         self,

@@ -39,9 +39,20 @@ class TransactionOffsets:
         self.rewound = False
         # Why the application holds records whose offsets cannot be committed, or empty.
         self._conflict = ""
+        self._is_attached = False
+
+    def check_plain_commit(self) -> None:
+        """Raise InvalidTransactionStateError if transactions commit this consumer's offsets."""
+        if self._is_attached:
+            raise InvalidTransactionStateError(
+                "transactions commit this consumer's offsets; commit() would bypass them, and an "
+                "abort would then lose the records"
+            )
 
     def attached(self, last_abort: int) -> None:
-        """Note an abort that may have dropped output before its producer knew this consumer."""
+        """Note that a producer uses this consumer. Its last abort may have dropped output before
+        it knew this consumer."""
+        self._is_attached = True
         has_records = any(map(_has_unsent_records, self._partitions.values()))
         if has_records and last_abort > self.first_poll:
             self._conflict = "an earlier transaction was aborted without rewinding the consumer"

@@ -1174,6 +1174,7 @@ class DescribeGroupResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     SHARD_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
+    PENDING_OFFSETS_FIELD_NUMBER: _builtins.int
     group_id: _builtins.str
     """Id."""
     state: Global___GroupState.ValueType
@@ -1192,6 +1193,10 @@ class DescribeGroupResponse(_message.Message):
     def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupChange]:
         """The causes of the last 50 rebalances since this coordinator loaded the group, oldest first."""
 
+    @_builtins.property
+    def pending_offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
+        """The partitions for which an open transaction has an offset. Their next owner starts to read when that transaction has ended."""
+
     def __init__(
         self,
         *,
@@ -1202,10 +1207,11 @@ class DescribeGroupResponse(_message.Message):
         members: _abc.Iterable[Global___GroupMember] | None = ...,
         shard: _builtins.int = ...,
         history: _abc.Iterable[Global___GroupChange] | None = ...,
+        pending_offsets: _abc.Iterable[Global___TopicPartitions] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "group_epoch", b"group_epoch", "group_id", b"group_id", "history", b"history", "members", b"members", "shard", b"shard", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "group_epoch", b"group_epoch", "group_id", b"group_id", "history", b"history", "members", b"members", "pending_offsets", b"pending_offsets", "shard", b"shard", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -238,6 +238,7 @@ def describe_group(admin: "Admin", group: str) -> dict[str, Any]:
     for member in converted["members"]:
         for name in ("owned", "target"):
             member[name] = _by_topic(member[name])
+    converted["pendingOffsets"] = _by_topic(converted["pendingOffsets"])
     return converted
 
 

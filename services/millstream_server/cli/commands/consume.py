@@ -352,7 +352,7 @@ def _readable_bounds(
         more = f", and in {others} other partition{'s' * (others != 1)}" if others else ""
         invocation.output.note(
             f"an open transaction holds back the records from offset {stable[held[0]][1]} of "
-            f"{topic}:{partition}{more}; see `millstream transaction list`"
+            f"{topic}:{partition}{more}; see `millstream transaction list --topic {topic}`"
         )
     return stable
 

@@ -1,5 +1,6 @@
 """``millstream group``: list, describe, delete and offset-delete."""
 
+import shlex
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -115,6 +116,13 @@ def describe(
                 rows = [_change_row(change) for change in document["history"]]
                 tables.append(Table(_CHANGE_COLUMNS, rows, f"History of {name}", "No changes."))
     invocation.output.show(documents, *tables)
+    for name, document in zip(groups, documents, strict=True):
+        if pending := document["pendingOffsets"]:
+            invocation.output.note(
+                f"an open transaction has offsets of {name} for {_partitions_text(pending)}, and a "
+                "new owner of these partitions waits until it ends; see `millstream transaction "
+                f"list --group {shlex.quote(name)}`"
+            )
 
 
 def total_lag(group: dict[str, Any]) -> int:

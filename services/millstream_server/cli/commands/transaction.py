@@ -10,7 +10,11 @@ from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.names import complete_topic, complete_transactional_id
+from millstream_server.cli.invocation.names import (
+    complete_group,
+    complete_topic,
+    complete_transactional_id,
+)
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.security.lifetimes import time_text
@@ -29,10 +33,10 @@ _COLUMNS = (
     Column("state", "state"),
     Column("open for", "age", right=True),
     Column("timeout", "timeout", right=True),
-    Column("producer", "producerId", right=True),
-    Column("epoch", "producerEpoch", wide=True, right=True),
     Column("topics", "topics"),
-    Column("groups", "groupIds", wide=True),
+    Column("groups", "groupIds"),
+    Column("producer", "producerId", wide=True, right=True),
+    Column("epoch", "producerEpoch", wide=True, right=True),
     Column("coordinator", "coordinatorId", wide=True, right=True),
     Column("changed", "changed", wide=True),
 )
@@ -90,6 +94,16 @@ def list_transactions(
         ),
     ] = None,
     topics: _TOPICS = None,
+    groups: Annotated[
+        list[str] | None,
+        typer.Option(
+            "-g",
+            "--group",
+            metavar="GROUP",
+            help="Only the transactions with offsets of this consumer group.",
+            autocompletion=complete_group,
+        ),
+    ] = None,
     older_than: Annotated[
         str,
         typer.Option(
@@ -117,12 +131,14 @@ def list_transactions(
     """
     min_duration_ms = _duration_ms(older_than)
     if hanging:
-        if every_id or states or older_than:
-            raise UsageError("--hanging cannot be combined with --all, --state or --older-than")
+        if every_id or states or groups or older_than:
+            raise UsageError(
+                "--hanging cannot be combined with --all, --state, --group or --older-than"
+            )
         _list_hanging(invocation, topics or ())
         return
-    if every_id and (states or topics or older_than):
-        raise UsageError("--all cannot be combined with --state, --topic or --older-than")
+    if every_id and (states or topics or groups or older_than):
+        raise UsageError("--all cannot be combined with --state, --topic, --group or --older-than")
     for state in states or ():
         if state not in _MEANINGS:
             raise UsageError(f"--state {state} is unknown: use one of {', '.join(_MEANINGS)}")
@@ -133,12 +149,16 @@ def list_transactions(
         )
     if topics:
         found = [one for one in found if any(each.topic in names for each in one.partitions)]
+    if groups:
+        found = [one for one in found if not set(groups).isdisjoint(one.group_ids)]
     if every_id or states:
         empty = "No transactional IDs." if every_id else "No transactional ID matches."
+    elif groups or older_than:
+        empty = "No unfinished transaction matches."
     else:
         empty = (
-            f"No unfinished transaction{' matches' if topics or older_than else 's'}. If consumers "
-            "stop although a topic grows, run `millstream transaction list --hanging`."
+            f"No unfinished transaction{' matches' if topics else 's'}. If consumers stop although "
+            "a topic grows, run `millstream transaction list --hanging`."
         )
     rows = [_row(one) for one in found]
     invocation.output.show(document(found), Table(_COLUMNS, rows, empty=empty))
@@ -231,7 +251,8 @@ def abort(
         millstream transaction abort --hanging --topic orders
     """
     if hanging == (transactional_id is not None):
-        raise UsageError("name a transactional ID or pass --hanging, but not both")
+        ending = ", but not both" if hanging else "; `millstream transaction list` shows the IDs"
+        raise UsageError(f"name a transactional ID or pass --hanging{ending}")
     if transactional_id is None:
         _abort_hanging(invocation, topics or (), partition, start_offset)
     elif topics or partition is not None or start_offset is not None:

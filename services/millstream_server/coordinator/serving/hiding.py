@@ -38,6 +38,7 @@ def hide_in_group(group: pb.DescribeGroupResponse, access: Access) -> None:
     for member in group.members:
         for entries in (member.owned, member.target):
             _keep(entries, lambda one: access.permits(TOPIC, one.topic))
+    _keep(group.pending_offsets, lambda one: access.permits(TOPIC, one.topic))
     for names in (*(one.topics for one in group.members), *(one.topics for one in group.history)):
         _keep(names, lambda name: access.permits(TOPIC, name))
 

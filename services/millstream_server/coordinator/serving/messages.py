@@ -250,4 +250,5 @@ def described_group(
             )
             for change in group.history
         ],
+        pending_offsets=topic_partitions(group.pending_offsets, topics),
     )

@@ -534,6 +534,20 @@ def test_offsets_are_committed_only_with_their_transaction(world: World) -> None
     assert world.output() == [b"a", b"b"]
 
 
+def test_a_plain_commit_cannot_bypass_the_transaction(world: World) -> None:
+    world.feed(b"a", b"b")
+    with world.producer() as producer, world.consumer() as consumer:
+        assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
+        with (
+            pytest.raises(InvalidTransactionStateError, match="would bypass"),
+            producer.transaction(consumer),
+        ):
+            consumer.commit()
+        assert values(consumer.consume(2, LIMIT_S)) == [b"a", b"b"]
+        with pytest.raises(InvalidTransactionStateError):
+            consumer.commit(asynchronous=True)
+
+
 def test_only_received_records_count_and_explicit_offsets_are_kept(world: World) -> None:
     world.feed(b"a", b"b", b"c", b"d", b"e", b"f")
     names = [TopicPartition(world.source, number) for number in range(2)]
@@ -668,7 +682,11 @@ async def test_a_partition_that_returns_before_its_offset_is_stored_aborts(world
     assert world.output() == []
 
 
-def test_a_new_owner_waits_for_pending_offsets(world: World) -> None:
+def test_a_new_owner_waits_for_pending_offsets_and_says_so(
+    world: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("millstream._consumer.starting_offsets._PENDING_WARNING_MS", 0)
+    advice = f"transaction list --group {world.id}"
     world.feed(b"a", b"b")
     with world.producer() as producer:
         producer.begin_transaction()
@@ -677,10 +695,12 @@ def test_a_new_owner_waits_for_pending_offsets(world: World) -> None:
             producer.send_offsets(first)
         with world.consumer() as second:
             wait_until(lambda: second.poll(0.01) or second.assignment(), "partitions")
+            wait_until(lambda: advice in caplog.text, "the warning")
             assert second.poll(0.3) is None
             producer.commit_transaction()
             world.feed(b"c")
             assert second.getone().value == b"c"
+    assert caplog.text.count(advice) == 1
 
 
 def test_ends_and_lag_follow_the_isolation_level(world: World) -> None:

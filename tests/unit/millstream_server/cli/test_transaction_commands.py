@@ -9,6 +9,7 @@ import pytest
 
 from millstream import (
     Admin,
+    Consumer,
     InvalidTransactionStateError,
     NewTopic,
     OffsetSpec,
@@ -121,6 +122,32 @@ def test_consume_ends_at_an_open_transaction_unless_it_reads_uncommitted(operato
     assert operator.words(f"consume {name} -e -g {name}") == ["open", "plain"]
 
 
+def test_a_search_with_hits_reports_the_hidden_lines(operator, producer, name):
+    for options in ("", "--count", "--count-by service"):
+        result = operator.run(f"search {name} {options}")
+        assert result.code == 0, options
+        assert f"{name}:0 are hidden until an open transaction" in result.err, options
+    producer.commit_transaction()
+    operator.wait_for_markers(name)
+    assert "hidden" not in operator.run(f"search {name}").err
+
+
+def test_a_group_shows_its_pending_offsets_and_leads_to_their_transaction(operator, producer, name):
+    assert operator.json(f"transaction list --group {name}") == []
+    servers = operator.cluster.bootstrap_servers
+    with Consumer(bootstrap_servers=servers, group_id=name, enable_auto_commit=False) as consumer:
+        consumer.assign([TopicPartition(name, 0)])
+        producer.send_offsets(consumer, {TopicPartition(name, 0): 1})
+    [group] = operator.json(f"group describe {name}")
+    assert group["pendingOffsets"] == [{"topic": name, "partitions": [0]}]
+    assert f"transaction list --group {name}" in operator.run(f"group describe {name}").err
+    [listed] = operator.json(f"transaction list --group {name}")
+    assert listed["transactionalId"] == name
+    producer.commit_transaction()
+    operator.wait_for_markers(name)
+    assert operator.run(f"group describe {name}").err == ""
+
+
 def test_lag_counts_an_open_transaction_and_a_reset_does_not_skip_it(operator, producer, name):
     [topic] = operator.json(f"topic describe {name}")
     assert topic["partitions"][0]["highWatermark"] == 6
@@ -155,7 +182,7 @@ def test_an_open_transaction_is_listed_described_and_aborted(operator, producer,
     assert "would abort" in operator.run(f"transaction abort {name} --dry-run").err
     assert operator.admin.describe_transaction(name).state == "ongoing"
     operator.words(f"transaction abort {name} --yes")
-    with pytest.raises(TransactionAbortedError):
+    with pytest.raises(TransactionAbortedError, match="its producer, before its timeout"):
         producer.commit_transaction()
     operator.wait_for_markers(name)
     assert operator.words(f"consume {name} -e") == ["committed", "plain"]

@@ -52,6 +52,8 @@ class GroupDescription(Struct, frozen=True):
     members: Sequence[MemberDescription]
     # The newest changes, oldest first.
     history: Sequence[GroupChange]
+    # The partitions for which an open transaction has an offset.
+    pending_offsets: Partitions
 
 
 class GroupRequests:
@@ -87,8 +89,11 @@ class GroupRequests:
         members += (self._classic_member(group, one) for one in sorted(group.classic_members))
         assignor = f"classic:{group.assignor}" if group.classic_members else group.assignor
         history = self._rebalancer.history(group_id)
+        pending = frozenset(group.pending_offsets.partitions)
         return Result(
-            GroupDescription(group_id, group.state, group.group_epoch, assignor, members, history)
+            GroupDescription(
+                group_id, group.state, group.group_epoch, assignor, members, history, pending
+            )
         )
 
     def delete(self, group_id: str) -> Result[None]:
