@@ -35,10 +35,9 @@ def hide_in_group(group: pb.DescribeGroupResponse, access: Access) -> None:
     """Keep the subscriptions and partitions of the topics that the caller may describe."""
     if not access.restricted:
         return
-    for member in group.members:
-        for entries in (member.owned, member.target):
-            _keep(entries, lambda one: access.permits(TOPIC, one.topic))
-    _keep(group.pending_offsets, lambda one: access.permits(TOPIC, one.topic))
+    assignments = (entries for one in group.members for entries in (one.owned, one.target))
+    for entries in (group.pending_offsets, *assignments):
+        _keep(entries, lambda one: access.permits(TOPIC, one.topic))
     for names in (*(one.topics for one in group.members), *(one.topics for one in group.history)):
         _keep(names, lambda name: access.permits(TOPIC, name))
 
