@@ -128,13 +128,18 @@ picture: setup ## Record docs/search.svg, the README's picture of a terminal
 screenshots: setup ## Take the manual's screenshots of the console, or all of them into a folder: FOLDER
 	@$(BIN)/python -m tools.generators.screenshots
 
+# The chart has copies instead of links, so that its folder also works outside this repository.
+CHART_FILES := deploy/helm/millstream/files
+
 .PHONY: dashboards
 dashboards: setup ## Generate the Grafana dashboards from code
 	@$(BIN)/python deploy/grafana/generate.py deploy/grafana
+	@cp deploy/grafana/*.json $(CHART_FILES)/dashboards
 
 .PHONY: alerts
-alerts: setup ## Generate the alert rules for the Prometheus operator of Kubernetes
+alerts: setup ## Generate the alert rules of the chart and the Kustomize files
 	@$(BIN)/python deploy/prometheus/generate.py deploy/kubernetes/components/prometheus-operator/alerts.yaml
+	@cp deploy/prometheus/alerts.yml $(CHART_FILES)
 
 # Programs that print measurements. Their last line of stdout is one JSON object.
 

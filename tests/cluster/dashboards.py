@@ -13,6 +13,7 @@ _VARIABLES = {
     "__rate_interval": "10s",
     "__range": "1m",
     "cluster": "compose",
+    "millstream_cluster": "",
     "topic": ".+",
     "group": ".+",
 }

@@ -2,6 +2,7 @@
 Operator's version of them is up to date."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -26,6 +27,8 @@ def problems() -> Iterator[str]:
         for rule in group["rules"]:
             if f'alertname="{rule["alert"]}"' not in tests:
                 yield f"{rule['alert']} has no unit test in alerts_test.yml"
+            if re.search(r"\(cluster\b(?!, millstream_cluster)", rule["expr"]):
+                yield f"{rule['alert']} must group by (cluster, millstream_cluster)"
     yield from promtool("check", "rules", "alerts.yml")
     yield from promtool("test", "rules", "alerts_test.yml")
 

@@ -20,6 +20,7 @@ from tools.checks.object_schemas import check_schemas
 from tools.checks.pod_rules import check_pods
 from tools.checks.rendering import (
     CHART,
+    DEPLOY,
     KUBERNETES_VERSION,
     KUSTOMIZE,
     ROOT,
@@ -64,6 +65,14 @@ def check_values_schema() -> None:
         raise CheckError(f"values.schema.json: {error.json_path}: {error.message}") from None
 
 
+def check_copies() -> None:
+    """The chart has current copies of the alert rules and the dashboards."""
+    originals = [DEPLOY / "prometheus" / "alerts.yml", *(DEPLOY / "grafana").glob("*.json")]
+    copies = {path.name: path.read_bytes() for path in (CHART / "files").rglob("*.*")}
+    if copies != {path.name: path.read_bytes() for path in originals}:
+        raise CheckError("the chart's folder files is stale: run 'make alerts dashboards'")
+
+
 def check_value_set(path: Path) -> None:
     helm("lint", "--strict", "--kube-version", KUBERNETES_VERSION, CHART, "--values", path)
     objects = render_chart("--values", path, release="orders")
@@ -97,6 +106,7 @@ def main() -> int:
     try:
         check_version()
         check_values_schema()
+        check_copies()
         try:
             for path in sorted((CHART / "ci").glob("*-values.yaml")):
                 check_value_set(path)

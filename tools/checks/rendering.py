@@ -44,22 +44,22 @@ def value_set(name: str) -> Path:
     return CHART / "ci" / f"{name}-values.yaml"
 
 
-def helm(*arguments: str | Path) -> str:
-    """Run Helm and return its output. Raises CheckError."""
+def helm(*arguments: str | Path, kubeconfig: str | Path = os.devnull) -> str:
+    """Run Helm, never with the user's own kubeconfig, and return its output. Raises CheckError."""
     if not shutil.which("helm"):
         raise NotInstalledError("helm is not installed (conda-forge: kubernetes-helm)")
-    return _run("helm", *arguments)
+    return _run("helm", "--kubeconfig", kubeconfig, *arguments)
 
 
-def render_chart(*options: str | Path, release: str = "millstream") -> Objects:
+def render_chart(*options: str | Path, release: str = "millstream", chart: Path = CHART) -> Objects:
     """Return the objects that ``helm template`` renders with these options. Raises CheckError."""
     fixed = ("--namespace", NAMESPACE, "--kube-version", KUBERNETES_VERSION)
-    return documents(helm("template", release, CHART, *fixed, *options))
+    return documents(helm("template", release, chart, *fixed, *options))
 
 
 def render_kustomization(folder: Path) -> Objects:
     """Return the objects that Kustomize renders from a folder. Raises CheckError."""
-    for command in (("kubectl", "kustomize"), ("kustomize", "build")):
+    for command in (("kubectl", "kustomize", "--kubeconfig", os.devnull), ("kustomize", "build")):
         if shutil.which(command[0]):
             return documents(_run(*command, folder))
     raise NotInstalledError("neither kubectl nor kustomize is installed (conda-forge: kustomize)")
@@ -68,8 +68,5 @@ def render_kustomization(folder: Path) -> Objects:
 def _run(*command: str | Path) -> str:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        # Helm logs each of the chart's symbolic links.
-        lines = (done.stdout + done.stderr).splitlines()
-        output = "\n".join(line for line in lines if "found symbolic link" not in line)
-        raise CheckError(f"{' '.join(map(str, command))}:\n{output}")
+        raise CheckError(f"{' '.join(map(str, command))}:\n{done.stdout}{done.stderr}")
     return done.stdout

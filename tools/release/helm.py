@@ -8,7 +8,7 @@ _CHART = "deploy/helm/millstream"
 
 
 def build(workspace: Workspace) -> None:
-    """Package the chart, which replaces its symbolic links with their files."""
+    """Package the chart."""
     output = workspace.output("helm")
     run("helm", "package", _CHART, "--destination", output, folder=workspace.source)
 

@@ -30,6 +30,10 @@ def board(
 ) -> model.Dashboard:
     """A dashboard for one cluster. A string in ``content`` is the heading of the lines below it."""
     source = dashboard.DatasourceVariable("datasource").label("Data source").type("prometheus")
+    clusters = (
+        _variable("cluster", "millstream_build_info"),
+        _variable("millstream_cluster", 'millstream_build_info{cluster="$cluster"}'),
+    )
     built = (
         dashboard.Dashboard(title)
         .uid(uid)
@@ -40,7 +44,7 @@ def board(
         .time("now-1h", "now")
         .timezone("browser")
         .tooltip(model.DashboardCursorSync.CROSSHAIR)
-        .variables([source, _variable("cluster", "millstream_build_info"), *variables])
+        .variables([source, *clusters, *variables])
     )
     for item in content:
         if isinstance(item, str):
@@ -66,7 +70,7 @@ def choice(label: str, series: str) -> dashboard.QueryVariable:
 def _variable(label: str, series: str) -> dashboard.QueryVariable:
     return (
         dashboard.QueryVariable(label)
-        .label(label.capitalize())
+        .label(label.capitalize().replace("_", " "))
         .datasource(DATASOURCE)
         .query(f"label_values({series}, {label})")
         .refresh(model.VariableRefresh.ON_TIME_RANGE_CHANGED)

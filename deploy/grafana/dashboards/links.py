@@ -11,7 +11,10 @@ TAG = "millstream"
 # The labels that have a dashboard, which has a variable of the same name.
 DETAILS = {"topic": TOPICS, "group": GROUPS}
 
-_CONTEXT = "${__url_time_range}&${datasource:queryparam}&${cluster:queryparam}"
+_CONTEXT = (
+    "${__url_time_range}&${datasource:queryparam}"
+    "&${cluster:queryparam}&${millstream_cluster:queryparam}"
+)
 
 
 def menu() -> dashboard.DashboardLink:

@@ -1,10 +1,10 @@
 """Builds PromQL expressions.
 
-Apart from ``job`` and ``instance``, the only target label that they use is ``cluster``, and it may
-be absent. So the dashboards work with any scrape configuration.
+Apart from ``job`` and ``instance``, the only target labels that they use are ``cluster`` and
+``millstream_cluster``. Both may be absent, so the dashboards work with any scrape configuration.
 """
 
-CLUSTER = 'cluster="$cluster"'
+CLUSTER = 'cluster="$cluster",millstream_cluster="$millstream_cluster"'
 TOPIC = 'topic=~"$topic"'
 GROUP = 'group=~"$group"'
 # The most series that one query of a graph returns.

@@ -1,3 +1,6 @@
+# Only for a parent chart that lists this chart with `condition: millstream.enabled`.
+enabled: true
+
 # The shape cannot be changed after the installation.
 #   single:   one pod with all roles, for development. Configure it under `node`.
 #   combined: three pods with all roles. Configure them under `node`.

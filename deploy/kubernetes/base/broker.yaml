@@ -155,10 +155,14 @@ spec:
             limits:
               memory: 2Gi
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: ["ReadWriteOnce"]
+        volumeMode: Filesystem
         resources:
           requests:
             storage: 64Gi

@@ -154,10 +154,14 @@ spec:
             limits:
               memory: 1Gi
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: ["ReadWriteOnce"]
+        volumeMode: Filesystem
         resources:
           requests:
             storage: 8Gi

@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import shutil
 
 import pytest
 import yaml
@@ -31,6 +32,7 @@ def templates(values):
     ("values", "message"),
     [
         ("replicaCount=3", "replicaCount"),
+        ("enabled=false", "condition: millstream.enabled"),
         ("tls.enable=true", "enable"),
         ("shape=separate,coordinator.storage.size=1Gi", "storage"),
         ("shape=separate,metadata.replicas=2", "replicas"),
@@ -268,6 +270,30 @@ def test_the_examples_in_the_manual_work(tmp_path):
     for example in examples:
         (tmp_path / "values.yaml").write_text(example)
         assert check_pods(render_chart("--values", tmp_path / "values.yaml"))
+
+
+def test_a_tag_may_be_a_whole_number_but_no_fraction():
+    for option in ("--set", "--set-json"):
+        assert '"millstream:1234567"' in helm("template", CHART, option, "image.tag=1234567")
+    with pytest.raises(CheckError, match="Write the tag in quotes"):
+        render_chart("--set-json", "image.tag=1.10")
+
+
+def test_a_copy_of_the_chart_renders_the_same_objects_as_a_subchart(tmp_path):
+    shutil.copytree(CHART, tmp_path / "charts" / "millstream", symlinks=True)
+    dependency = {"name": "millstream", "version": ">=0.0.0-0", "condition": "millstream.enabled"}
+    parent = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
+    values = yaml.safe_load(value_set("customized").read_text()) | {"enabled": True}
+    (tmp_path / "Chart.yaml").write_text(yaml.safe_dump(parent))
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump({"millstream": values}))
+    assert render_chart(chart=tmp_path) == render_chart("--values", value_set("customized"))
+    assert not render_chart("--set", "millstream.enabled=false", chart=tmp_path)
+
+
+def test_the_pod_monitor_leaves_the_label_cluster_to_prometheus():
+    objects = render_chart("--set", "monitoring.podMonitor.enabled=true")
+    [endpoint] = of_kind(objects, "PodMonitor")["millstream"]["spec"]["podMetricsEndpoints"]
+    assert [rule["targetLabel"] for rule in endpoint["relabelings"]] == ["millstream_cluster"]
 
 
 def test_the_chart_has_every_dashboard():

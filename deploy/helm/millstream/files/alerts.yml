@@ -1,1 +1,130 @@
-../../../prometheus/alerts.yml
+# Alert rules for a Prometheus that scrapes the admin ports of Millstream's nodes. See also docs/troubleshooting.md.
+# With several clusters, the scrape configuration must give the nodes of each one the label "cluster".
+# After a change, run `make alerts`.
+groups:
+  - name: millstream
+    rules:
+      - alert: MillstreamPartitionsWithoutLeader
+        expr: max by (cluster) (millstream_leaderless_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have no leader, and can be neither written nor read."
+          action: "Start the brokers that are down. `millstream cluster health` names the partitions."
+      - alert: MillstreamPartitionsUnderMinInSync
+        expr: max by (cluster) (millstream_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
+          action: "Start the brokers that are down, or check their disks and logs."
+      - alert: MillstreamReplicaLag
+        expr: max by (cluster) (millstream_under_replicated_partitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions have replicas that are down or lag behind their leader."
+          action: "Find the replicas with `millstream topic describe` or the dashboard panel \"ISR lag in seconds\"."
+      - alert: MillstreamLowRedundancy
+        expr: max by (cluster) (millstream_low_replication_partitions + millstream_rack_imbalance_partitions) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Some partitions have fewer replicas, or are spread over fewer racks, than the cluster allows."
+          action: "Run `millstream cluster health`, which names the topics and the command that fixes them."
+      - alert: MillstreamNoController
+        expr: (sum by (cluster) (millstream_active_controller) or 0 * count by (cluster) (millstream_build_info)) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "There are {{ $value }} active controllers instead of one: topics and leaders cannot change."
+          action: "Check with `millstream metadata quorum describe` that a majority of the metadata nodes are running and connected."
+      - alert: MillstreamNodeDown
+        expr: min by (cluster, node_id, node_role) (millstream_node_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node_id }} ({{ $labels.node_role }}) is down, or cannot reach the controller."
+          action: "Start the node. To remove a broker permanently, run `millstream broker decommission` and `millstream node unregister`."
+      - alert: MillstreamNotScraped
+        expr: absent(millstream_build_info)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape any Millstream node."
+          action: "Check that the nodes are running, and that Prometheus can reach their admin ports."
+      - alert: MillstreamDiskSpaceLow
+        expr: millstream_disk_free_bytes / millstream_disk_total_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
+          action: "Free some disk space, or lower retention.ms or retention.bytes, before the broker rejects writes."
+      - alert: MillstreamDiskRefusesAppends
+        expr: max by (cluster) (millstream_refusing_disks) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disks of {{ $value }} brokers are full or read-only: these brokers reject writes."
+          action: "Free some disk space, and the brokers resume automatically. If a disk is read-only, repair it and restart the broker."
+      - alert: MillstreamLogDirectoryOffline
+        expr: millstream_log_dir_offline == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The log directory of {{ $labels.instance }} has failed: the broker neither leads nor replicates any partition."
+          action: "Find the cause in the node's log. Repair the disk, and then restart the broker."
+      - alert: MillstreamPossibleLoss
+        expr: sum by (cluster) (increase(millstream_possible_losses_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A leader election may have lost acknowledged records."
+          action: "To find the partitions, search the controller's log for \"possible_data_loss\": true."
+      - alert: MillstreamConsumerLag
+        expr: max by (cluster, group, topic) (millstream_consumer_group_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}."
+          action: "Check with `millstream group describe {{ $labels.group }}` that its members are running and committing offsets."
+      - alert: MillstreamCoordinatorLoading
+        expr: sum by (cluster, instance) (millstream_coordinator_shards{state="loading"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $value }} shards: their consumer groups and transactional producers are unavailable."
+          action: "Check that every partition of __consumer_offsets and __transaction_state has a leader."
+      - alert: MillstreamTransactionOpen
+        # Only the brokers see a hanging transaction, and only the coordinators see one that has nothing but offsets.
+        expr: max by (cluster) (millstream_partition_open_transaction_age_seconds) > 600 or max by (cluster) (millstream_transaction_oldest_open_seconds) > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A transaction has been open for {{ $value | humanizeDuration }}: consumers with read_committed wait for it."
+          action: "Find it with `millstream transaction list`, or else with `millstream transaction list --hanging`."
+      - alert: MillstreamTransactionMarkersStuck
+        expr: max by (cluster) (millstream_transaction_oldest_ending_seconds) > 60
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The markers of a transaction have been pending for {{ $value | humanizeDuration }}: its producer and its consumers are blocked."
+          action: "`millstream transaction list` shows its topics, and `millstream cluster health` shows which partitions reject writes."
+      - alert: MillstreamDescriptorsLow
+        expr: (process_open_fds / process_max_fds > 0.8) and on (job, instance) millstream_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          action: "Raise the limit (ulimit -n, LimitNOFILE) and restart the node, or move some of its partitions to other brokers."
+      - alert: MillstreamCertificateExpires
+        expr: millstream_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          action: "Renew the certificate. After it expires, the node cannot connect to other nodes."
+      - alert: MillstreamJwksUnavailable
+        expr: millstream_jwks_unavailable == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the JWKS, so it accepts only JWTs whose keys it already has."
+          action: "Read the reason in the node's log line 'cannot load the JWKS'. Check jwt.jwks.url or jwt.jwks.file, and the identity provider."

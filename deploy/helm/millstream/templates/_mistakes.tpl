@@ -48,6 +48,10 @@ auth.{{ $name }} takes the name of a Secret, not the {{ $key }} itself. Run `kub
   {{- end }}
 {{- end }}
 
+{{- $tag := $values.image.tag }}
+{{- if not (or (kindIs "string" $tag) (regexMatch "^[0-9]{1,15}$" (toJson $tag))) }}
+image.tag was read as the number {{ $tag }}, which may have lost digits. Write the tag in quotes, or pass it with --set-string.
+{{- end }}
 {{- if regexMatch "@|:[^/]*$" $values.image.repository }}
 image.repository must not contain a tag or a digest. Set image.repository={{ regexReplaceAll "(:[^/@]*)?(@.*)?$" $values.image.repository "" }}, and use image.tag or image.digest.
 {{- end }}

@@ -25,7 +25,8 @@
 {{- if .digest -}}
 {{ .repository }}@{{ .digest }}
 {{- else -}}
-{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}
+{{- /* Values files and --reuse-values turn a number into a float, which Helm would print as 1.234567e+06. */ -}}
+{{ .repository }}:{{ kindIs "string" .tag | ternary .tag (int64 .tag | toString) | default $.Chart.AppVersion }}
 {{- end -}}
 {{- end -}}
 {{- end -}}

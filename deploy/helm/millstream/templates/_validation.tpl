@@ -6,6 +6,9 @@ here because a schema cannot explain an error.
 {{- $values := .Values -}}
 {{- $workloads := include "millstream.workloads" . | fromJsonArray -}}
 
+{{- if eq (toString $values.enabled) "false" }}
+enabled=false has no effect unless a parent chart lists this chart with `condition: {{ .Chart.Name }}.enabled`.
+{{- end }}
 {{- range eq $values.shape "separate" | ternary (list "node") (list "metadata" "broker" "coordinator") }}
   {{- if get $values . }}
 The values under {{ . }} have no effect in the shape {{ $values.shape }}. Use {{ eq . "node" | ternary "metadata, broker and coordinator" "node" }}, or change the shape.

@@ -14,9 +14,9 @@ spec:
     - port: admin
       interval: {{ .interval }}
       relabelings:
-        {{- /* Dashboards and alerts distinguish clusters by this label, and a namespace may have several releases. */}}
+        {{- /* The label cluster usually names the Kubernetes cluster. A namespace may have several releases. */}}
         - sourceLabels: [__meta_kubernetes_namespace]
-          targetLabel: cluster
+          targetLabel: millstream_cluster
           {{- if ne $name "millstream" }}
           replacement: ${1}/{{ $name }}
           {{- end }}

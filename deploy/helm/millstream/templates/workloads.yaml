@@ -131,10 +131,14 @@ spec:
       {{- end }}
   {{- with .storage }}
   volumeClaimTemplates:
-    - metadata:
+    {{- /* The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference. */}}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: ["ReadWriteOnce"]
+        volumeMode: Filesystem
         {{- with .className }}
         storageClassName: {{ quote . }}
         {{- end }}

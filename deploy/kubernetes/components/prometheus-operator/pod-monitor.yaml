@@ -10,6 +10,6 @@ spec:
     - port: admin
       interval: 15s
       relabelings:
-        # What dashboards and alerts tell several clusters apart by.
+        # Dashboards and alerts distinguish clusters by this label. The label cluster usually names the Kubernetes cluster.
         - sourceLabels: [__meta_kubernetes_namespace]
-          targetLabel: cluster
+          targetLabel: millstream_cluster
