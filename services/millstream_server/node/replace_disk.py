@@ -34,12 +34,14 @@ async def replace_disk(
     return. Retries for ``retry_s`` seconds if the other nodes do not allow it. Raises
     AlreadyFormattedError if the folder has data, and DataFolderError for any other failure."""
     with locked_for_formatting(config, files) as folder:
-        identity = _identity(folder, config)
+        cluster_id = _known_cluster_id(folder, config)
         if is_formatted(folder.metadata_path, files):
             raise AlreadyFormattedError(
                 f"{folder.metadata_path} already has data: if it is corrupt, move it away first"
             )
-        point = await _recovery_point(config, identity, report_voters, commit_entry, retry_s)
+        identity, point = await _recovery_point(
+            config, cluster_id, report_voters, commit_entry, retry_s
+        )
         format_non_voting(
             folder.metadata_path,
             identity.cluster_id,
@@ -52,7 +54,8 @@ async def replace_disk(
     return identity
 
 
-def _identity(folder: DataFolder, config: NodeConfig) -> FolderIdentity:
+def _known_cluster_id(folder: DataFolder, config: NodeConfig) -> str:
+    """Return the cluster id of the folder or the settings. It is empty if neither has one."""
     if "metadata" not in config.process_roles:
         raise DataFolderError(
             "only a metadata node needs this: other nodes can start with an empty folder"
@@ -64,22 +67,20 @@ def _identity(folder: DataFolder, config: NodeConfig) -> FolderIdentity:
     found = folder.read_identity()
     if found is not None:
         folder.check_identity(found, config.cluster_id, config.node_id)
-        return found
-    if not config.cluster_id:
-        raise DataFolderError("set cluster.id to the value that the other nodes have")
-    return FolderIdentity(config.cluster_id, config.node_id)
+        return found.cluster_id
+    return config.cluster_id
 
 
 async def _recovery_point(
     config: NodeConfig,
-    identity: FolderIdentity,
+    cluster_id: str,
     report_voters: VoterReporter,
     commit_entry: EntryCommitter,
     retry_s: float,
-) -> RecoveryPoint:
+) -> tuple[FolderIdentity, RecoveryPoint]:
     others = without(config.voters, config.node_id)
     dial = dial_of(config)
-    lost = LostDisk(identity.cluster_id, identity.node_id, frozenset(others))
+    lost: LostDisk | None = None
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + retry_s
     while True:
@@ -87,10 +88,17 @@ async def _recovery_point(
             # From the second attempt on, this entry is committed after this node was seen to be
             # down.
             committed = await commit_entry(others, dial)
-            point = lost.take(await report_voters(others, dial))
+            reports = await report_voters(others, dial)
+            if not (cluster_id or reports):
+                raise NotRecoverable(f"no metadata node responds at {', '.join(others.values())}")
+            # A cluster that has grown from one node has a generated id, which is in no setting.
+            # LostDisk checks that all other voters report the same id.
+            cluster_id = cluster_id or reports[min(reports)].cluster_id
+            lost = lost or LostDisk(cluster_id, config.node_id, frozenset(others))
+            point = lost.take(reports)
             if not committed:
                 raise NotRecoverable("the metadata nodes have no leader with a majority")
-            return point
+            return FolderIdentity(cluster_id, config.node_id), point
         except NotRecoverable as error:
             if loop.time() >= deadline_s:
                 raise DataFolderError(f"the disk cannot be replaced now: {error}") from None

@@ -5,6 +5,7 @@ from os import listdir, rename
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.directory import read_identity
 from millstream_raft.disk_recovery import VoterReport
@@ -73,6 +74,17 @@ async def test_waits_for_voters_that_are_about_to_agree(tmp_path: Path) -> None:
     await replace_it(config(tmp_path), {1: GOOD}, {1: GOOD, 2: GOOD})
 
 
+async def test_a_node_without_a_cluster_id_takes_that_of_the_other_voters(tmp_path: Path) -> None:
+    identity = await replace_it(config(tmp_path, cluster_id=""), {}, {1: GOOD, 2: GOOD})
+    assert identity == FolderIdentity("c", 3)
+
+
+async def test_a_node_without_a_cluster_id_rejects_voters_of_two_clusters(tmp_path: Path) -> None:
+    reports = {1: GOOD, 2: replace(GOOD, cluster_id="other")}
+    with pytest.raises(DataFolderError, match=r"node 2 .*cluster"):
+        await replace_it(config(tmp_path, cluster_id=""), reports, retry_s=0)
+
+
 async def test_needs_a_leader_that_commits(tmp_path: Path) -> None:
     agreed = voters({1: GOOD, 2: GOOD})
     with pytest.raises(DataFolderError, match="the metadata nodes have no leader with a majority"):
@@ -120,7 +132,6 @@ async def test_leftovers_of_a_log_are_refused(tmp_path: Path) -> None:
     [
         ({"process_roles": "broker"}, "only a metadata node"),
         ({"controller_quorum_voters": "3@h:3"}, "must name this node and at least one other node"),
-        ({"cluster_id": ""}, "set cluster.id"),
     ],
 )
 async def test_a_replacement_that_makes_no_sense_is_refused(
