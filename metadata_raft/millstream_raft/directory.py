@@ -132,7 +132,7 @@ def _others(identity: RaftIdentity) -> frozenset[int]:
 
 def _make_folder(path: str, identity: RaftIdentity, promises: Promises, files: Files) -> None:
     _check_identity(identity)
-    files.make_directory(path)
+    files.make_directory(path, private=True)
     _refuse_used_folder(path, files)
     replace_file(files, os.path.join(path, vote.FILE_NAME), [vote.encode_vote(promises)])
     replace_file(files, os.path.join(path, journal.FILE_NAME), [encode_file([FIRST_ENTRY])])

@@ -61,8 +61,9 @@ class Files(Protocol):
     def list_directory(self, path: str) -> list[str]:
         """Names in a directory, sorted."""
 
-    def make_directory(self, path: str) -> None:
-        """Create a directory and its parents; no error if it exists."""
+    def make_directory(self, path: str, *, private: bool = False) -> None:
+        """Create a directory and its parents; no error if it exists. Only its owner can enter a
+        new ``private`` directory."""
 
     def rename(self, source: str, target: str) -> None:
         """Rename atomically, replacing an existing file. Durable after ``sync_directory``."""

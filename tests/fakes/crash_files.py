@@ -172,7 +172,7 @@ class CrashFiles:
             os.path.basename(entry) for entry in self._entries if os.path.dirname(entry) == path
         )
 
-    def make_directory(self, path: str) -> None:
+    def make_directory(self, path: str, *, private: bool = False) -> None:
         self._directories.setdefault(path, False)
 
     def rename(self, source: str, target: str) -> None:

@@ -332,7 +332,7 @@ class MemoryFiles:
             folder = self._folders[path]
             return sorted([*folder.cached, *folder.folders[-1]])
 
-    def make_directory(self, path: str) -> None:
+    def make_directory(self, path: str, *, private: bool = False) -> None:
         """See ``Files``."""
         with self.lock:
             self._begin("make_directory", path)

@@ -9,6 +9,7 @@ import structlog
 from millstream.transport.event_loop import new_event_loop
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
+from millstream_server.node.file_permissions import permission_warnings
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.system.memory import (
@@ -39,6 +40,8 @@ def run_node(
             "ignoring environment variables that match no configuration key",
             variables=sorted(unread_variables),
         )
+    for problem in permission_warnings(config):
+        _log.warning("check the security settings", problem=problem)
     keep_big_blocks_on_the_heap()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_run(config, on_ready, on_stopping, version_wait_s))

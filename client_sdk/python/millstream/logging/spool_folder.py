@@ -109,7 +109,8 @@ class SpoolFolder:
     def create(cls, parent: Path, destination: Destination) -> Self:
         """Create a folder to which this process appends."""
         path = parent / f"{os.getpid()}-{uuid4().hex[:8]}"
-        path.mkdir(parents=True)
+        # Log lines may be confidential. Accounts can still share a spool through their group.
+        path.mkdir(mode=0o770, parents=True)
         try:
             folder = cls(path)
         except OSError:

@@ -15,13 +15,14 @@ from millstream_server.runtime.system.interfaces import Files
 _NOT_OURS = frozenset({errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL})
 
 
-def make_durable_folder(files: Files, path: str) -> None:
-    """Create a folder and its parents; on return all of them are durable. Raises OSError."""
+def make_durable_folder(files: Files, path: str, *, private: bool = True) -> None:
+    """Create a folder and its parents; on return all of them are durable. Only its owner can
+    enter a new ``private`` folder. An existing folder keeps its permissions. Raises OSError."""
     parent = posixpath.dirname(path) or "."
     if not files.exists(parent):
-        make_durable_folder(files, parent)
+        make_durable_folder(files, parent, private=False)
     existed = files.exists(path)
-    files.make_directory(path)
+    files.make_directory(path, private=private)
     try:
         files.sync_directory(parent)
     except OSError as error:

@@ -78,9 +78,9 @@ class Files(Protocol):
     def list_directory(self, path: str) -> list[str]:
         """Names in a directory, sorted."""
 
-    def make_directory(self, path: str) -> None:
+    def make_directory(self, path: str, *, private: bool = False) -> None:
         """Create a directory and its parents; no error if it exists. Each one is durable when its
-        parent is synced: see ``folders.py``."""
+        parent is synced: see ``folders.py``. Only its owner can enter a new ``private`` one."""
 
     def rename(self, source: str, target: str) -> None:
         """Rename atomically, replacing an existing file. Durable after ``sync_directory``."""

@@ -141,9 +141,9 @@ class SystemFiles:
         """See ``Files``."""
         return sorted(os.listdir(path))
 
-    def make_directory(self, path: str) -> None:
+    def make_directory(self, path: str, *, private: bool = False) -> None:
         """See ``Files``."""
-        os.makedirs(path, exist_ok=True)
+        os.makedirs(path, 0o700 if private else 0o777, exist_ok=True)
 
     def rename(self, source: str, target: str) -> None:
         """See ``Files``."""

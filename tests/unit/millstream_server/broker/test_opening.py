@@ -34,7 +34,7 @@ async def test_the_more_partitions_wait_the_later_clients_ask_again(
 class _NoRoomForOne(SystemFiles):
     """A disk that has no space for the log of partition 1."""
 
-    def make_directory(self, path: str) -> None:
+    def make_directory(self, path: str, *, private: bool = False) -> None:
         key = LogKey.of_folder(path.rpartition("/")[2])
         if key is not None and key.partition == 1:
             raise OSError(errno.ENOSPC, "no space left on device")
