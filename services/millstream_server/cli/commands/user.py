@@ -14,7 +14,7 @@ from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.security import grants
 from millstream_server.cli.security.new_secret import SAVE_TO, NewSecret
 from millstream_server.cli.security.resources import USER_PREFIX
-from millstream_server.cli.security.users import check_name, obtain_password, suggest_user
+from millstream_server.cli.security.users import check_password_name, obtain_password, suggest_user
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -57,11 +57,7 @@ def create(
         millstream user create alice --read 'logs.*'
         millstream user create billing --generate --read orders --group billing
     """
-    check_name(name)
-    if name == "token" or ":" in name:
-        raise UsageError(
-            f"{name!r} cannot log in with a password: the name must not be 'token' or contain ':'"
-        )
+    check_password_name(name)
     grant = grants.Grant(name, read, write, group, transactional_id, is_admin)
     destination = _destination(invocation, generate, save_to)
     with invocation.admin() as admin:

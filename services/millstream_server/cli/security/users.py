@@ -32,6 +32,15 @@ def check_name(name: str) -> None:
         raise UsageError(f"the user name {name!r} must not contain *")
 
 
+def check_password_name(name: str) -> None:
+    """Raise UsageError unless a user with this name can log in with a password."""
+    check_name(name)
+    if name == "token" or ":" in name:
+        raise UsageError(
+            f"{name!r} cannot log in with a password: the name must not be 'token' or contain ':'"
+        )
+
+
 def suggest_user(name: str, known: Iterable[str]) -> str:
     """Return advice for a name that is not among the known users."""
     near = get_close_matches(name, sorted(known), n=1)
