@@ -1,46 +1,46 @@
 # Alert rules for a Prometheus that scrapes the admin ports of Millstream's nodes. See also docs/troubleshooting.md.
-# With several clusters, the scrape configuration must give the nodes of each one the label "cluster".
+# With several clusters, the scrape configuration must give the nodes of each one the label "cluster" or "millstream_cluster".
 # After a change, run `make alerts`.
 groups:
   - name: millstream
     rules:
       - alert: MillstreamPartitionsWithoutLeader
-        expr: max by (cluster) (millstream_leaderless_partitions) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_leaderless_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have no leader, and can be neither written nor read."
           action: "Start the brokers that are down. `millstream cluster health` names the partitions."
       - alert: MillstreamPartitionsUnderMinInSync
-        expr: max by (cluster) (millstream_under_min_isr_partitions) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_under_min_isr_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions have fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
           action: "Start the brokers that are down, or check their disks and logs."
       - alert: MillstreamReplicaLag
-        expr: max by (cluster) (millstream_under_replicated_partitions) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_under_replicated_partitions) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} partitions have replicas that are down or lag behind their leader."
           action: "Find the replicas with `millstream topic describe` or the dashboard panel \"ISR lag in seconds\"."
       - alert: MillstreamLowRedundancy
-        expr: max by (cluster) (millstream_low_replication_partitions + millstream_rack_imbalance_partitions) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_low_replication_partitions + millstream_rack_imbalance_partitions) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "Some partitions have fewer replicas, or are spread over fewer racks, than the cluster allows."
           action: "Run `millstream cluster health`, which names the topics and the command that fixes them."
       - alert: MillstreamNoController
-        expr: (sum by (cluster) (millstream_active_controller) or 0 * count by (cluster) (millstream_build_info)) != 1
+        expr: (sum by (cluster, millstream_cluster) (millstream_active_controller) or 0 * count by (cluster, millstream_cluster) (millstream_build_info)) != 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "There are {{ $value }} active controllers instead of one: topics and leaders cannot change."
           action: "Check with `millstream metadata quorum describe` that a majority of the metadata nodes are running and connected."
       - alert: MillstreamNodeDown
-        expr: min by (cluster, node_id, node_role) (millstream_node_up) == 0
+        expr: min by (cluster, millstream_cluster, node_id, node_role) (millstream_node_up) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -61,7 +61,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
           action: "Free some disk space, or lower retention.ms or retention.bytes, before the broker rejects writes."
       - alert: MillstreamDiskRefusesAppends
-        expr: max by (cluster) (millstream_refusing_disks) > 0
+        expr: max by (cluster, millstream_cluster) (millstream_refusing_disks) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -74,20 +74,20 @@ groups:
           summary: "The log directory of {{ $labels.instance }} has failed: the broker neither leads nor replicates any partition."
           action: "Find the cause in the node's log. Repair the disk, and then restart the broker."
       - alert: MillstreamPossibleLoss
-        expr: sum by (cluster) (increase(millstream_possible_losses_total[1h])) > 0
+        expr: sum by (cluster, millstream_cluster) (increase(millstream_possible_losses_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: "A leader election may have lost acknowledged records."
           action: "To find the partitions, search the controller's log for \"possible_data_loss\": true."
       - alert: MillstreamConsumerLag
-        expr: max by (cluster, group, topic) (millstream_consumer_group_lag_seconds) > 300
+        expr: max by (cluster, millstream_cluster, group, topic) (millstream_consumer_group_lag_seconds) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}."
           action: "Check with `millstream group describe {{ $labels.group }}` that its members are running and committing offsets."
       - alert: MillstreamCoordinatorLoading
-        expr: sum by (cluster, instance) (millstream_coordinator_shards{state="loading"}) > 0
+        expr: sum by (cluster, millstream_cluster, instance) (millstream_coordinator_shards{state="loading"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -95,14 +95,14 @@ groups:
           action: "Check that every partition of __consumer_offsets and __transaction_state has a leader."
       - alert: MillstreamTransactionOpen
         # Only the brokers see a hanging transaction, and only the coordinators see one that has nothing but offsets.
-        expr: max by (cluster) (millstream_partition_open_transaction_age_seconds) > 600 or max by (cluster) (millstream_transaction_oldest_open_seconds) > 600
+        expr: max by (cluster, millstream_cluster) (millstream_partition_open_transaction_age_seconds) > 600 or max by (cluster, millstream_cluster) (millstream_transaction_oldest_open_seconds) > 600
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }}: consumers with read_committed wait for it."
           action: "Find it with `millstream transaction list`, or else with `millstream transaction list --hanging`."
       - alert: MillstreamTransactionMarkersStuck
-        expr: max by (cluster) (millstream_transaction_oldest_ending_seconds) > 60
+        expr: max by (cluster, millstream_cluster) (millstream_transaction_oldest_ending_seconds) > 60
         for: 1m
         labels: {severity: critical}
         annotations:
