@@ -123,6 +123,7 @@ COMMANDS: Sequence[Command | Group] = (
         "Describe the cluster, list its problems, and replicate its topics.",
         (
             Command("describe", "cluster:describe", Access.READ, ("info", "show")),
+            Command("apply", "apply:apply", Access.WRITE),
             Command("health", "cluster:health", Access.READ),
             Command("replicate", "replicate:replicate", Access.WRITE),
         ),
