@@ -19,6 +19,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from millstream_metadata import commands_nodes, commands_partitions, commands_topics
+from millstream_metadata.default_retention import report_of, settings_of
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_builder import ImageBuilder
@@ -177,6 +178,15 @@ def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
     builder.security = changed(builder.security, command)
 
 
+def _report_retention(builder: ImageBuilder, command: pb.RetentionReport) -> None:
+    builder.retention = builder.retention.with_report(command.node_id, report_of(command))
+    builder.settle_retention()
+
+
+def _confirm_retention(builder: ImageBuilder, command: pb.ConfirmRetention) -> None:
+    builder.retention = builder.retention.confirmed(settings_of(command.settings))
+
+
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "controller_elected": commands_nodes.apply_controller_elected,
     "register_node": commands_nodes.apply_register_node,
@@ -203,6 +213,8 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "expire_sessions": _expire_sessions,
     "raise_metadata_version": _raise_metadata_version,
     "change_security": _change_security,
+    "report_retention": _report_retention,
+    "confirm_retention": _confirm_retention,
 }
 
 

@@ -162,6 +162,7 @@ def apply_unregister_node(builder: ImageBuilder, command: pb.UnregisterNode) -> 
     if not node.fenced or builder.has_replicas(node.node_id) or builder.owns_shards(node.node_id):
         raise ServiceError(Reason.VERSION_CONFLICT, f"node {command.node_id} is in use again")
     builder.remove_node(node)
+    builder.settle_retention()
 
 
 def apply_change_decommissioning(builder: ImageBuilder, command: pb.ChangeDecommissioning) -> None:

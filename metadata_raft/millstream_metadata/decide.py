@@ -18,7 +18,9 @@ from millstream_metadata import (
 from millstream_metadata.commands import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
 from millstream_metadata.decide_nodes import decide_unregistration
 from millstream_metadata.decision import ClusterDefaults, Decision
+from millstream_metadata.default_retention import setting_records
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -113,6 +115,19 @@ def _alter_security(
     return Decision(pb.ExecuteResponse(), (command,))
 
 
+def _confirm_retention(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    if not body.settings:
+        raise ServiceError(Reason.INVALID_REQUEST, "settings: this field is required")
+    # Below this version, the feature gate rejects the command and names the nodes at fault.
+    is_stored = image.metadata_version >= RETENTION_VERSION
+    if is_stored and image.retention.confirmed(body.settings) == image.retention:
+        return Decision(pb.ExecuteResponse())
+    command = command_pb.ConfirmRetention(settings=setting_records(body.settings))
+    return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(confirm_retention=command),))
+
+
 _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] = {
     "open_request_session": _open_request_session,
     "open_owned_session": _open_request_session,
@@ -135,4 +150,5 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "report_recovered_logs": decide_in_sync.report_recovered_logs,
     "report_damaged_logs": decide_in_sync.report_damaged_logs,
     "alter_security": _alter_security,
+    "confirm_retention": _confirm_retention,
 }

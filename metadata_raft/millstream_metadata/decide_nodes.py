@@ -146,6 +146,10 @@ def decide_heartbeat(node: NodeState, heartbeat: pb.NodeHeartbeat) -> Commands:
     sessions).
     """
     commands = []
+    if heartbeat.HasField("retention"):
+        command = command_pb.MetadataCommand(report_retention=heartbeat.retention)
+        command.report_retention.node_id = node.node_id
+        commands.append(command)
     if heartbeat.log_dir_offline and not node.log_dir_offline:
         commands.append(
             command_pb.MetadataCommand(

@@ -15,6 +15,7 @@ from zlib import crc32
 from msgspec import Struct, field
 from msgspec.structs import astuple
 
+from millstream_metadata.default_retention import DefaultRetention
 from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_metadata.security.state import SecurityState
 
@@ -339,6 +340,7 @@ class Image(Struct, frozen=True, dict=True):
     # Bytes per second that a leader sends to replicas that are being added; 0: no limit.
     reassignment_bytes_per_s: int = 0
     security: SecurityState = field(default_factory=SecurityState)
+    retention: DefaultRetention = field(default_factory=DefaultRetention)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

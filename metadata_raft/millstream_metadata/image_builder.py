@@ -45,6 +45,7 @@ class ImageBuilder:
         self.reassignment_bytes_per_s = base.reassignment_bytes_per_s
         self.shards = base.shards
         self.security = base.security
+        self.retention = base.retention
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -180,6 +181,14 @@ class ImageBuilder:
         if self.shards:
             self.shards = lease_shards(self.shards, self._nodes)
 
+    def settle_retention(self) -> None:
+        """Update the remembered retention. Call this when a node reports or is removed."""
+        topics = self.base.topics if self._topics is None else self._topics
+        self.retention = self.retention.settled(
+            {node_id: node.roles for node_id, node in self._nodes.items()},
+            has_topics=any(not topic.internal for topic in topics.values()),
+        )
+
     def build(self) -> tuple[Image, Delta]:
         """The next image, and how it differs from the one before."""
         seal_partitions(
@@ -207,6 +216,7 @@ class ImageBuilder:
             topic_ids=base.topic_ids if self._topic_ids is None else self._topic_ids,
             shards=self.shards,
             security=self.security,
+            retention=self.retention,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )

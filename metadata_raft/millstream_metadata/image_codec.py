@@ -11,6 +11,13 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
+from millstream_metadata.default_retention import (
+    DefaultRetention,
+    report_of,
+    report_record,
+    setting_records,
+    settings_of,
+)
 from millstream_metadata.image import (
     FLUSH_FSYNC,
     FLUSH_PAGE_CACHE,
@@ -65,6 +72,10 @@ def encode_image(image: Image) -> bytes:
         sessions=[_session_record(image.sessions[key]) for key in sorted(image.sessions)],
         reassignment_bytes_per_s=image.reassignment_bytes_per_s,
         security=None if image.security == SecurityState() else snapshot_of(image.security),
+        remembered_retention=setting_records(image.retention.remembered),
+        retention_reports=[
+            report_record(*item) for item in sorted(image.retention.reports.items())
+        ],
     )
     pieces = [_MARKER if image.metadata_version > FIRST_VERSION else b"", head.SerializeToString()]
     for topic_id in sorted(image.topics):
@@ -97,6 +108,10 @@ def decode_image(data: bytes) -> Image:
         sessions={record.session_id: _session_of(record) for record in snapshot.sessions},
         reassignment_bytes_per_s=snapshot.reassignment_bytes_per_s,
         security=changed(SecurityState(), snapshot.security),
+        retention=DefaultRetention(
+            settings_of(snapshot.remembered_retention),
+            {record.node_id: report_of(record) for record in snapshot.retention_reports},
+        ),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

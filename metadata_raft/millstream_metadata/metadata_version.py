@@ -12,6 +12,7 @@ decreases. ``decide_version.py`` decides when the controller raises it.
   quorum's membership to the Raft log and its snapshots.
 - Version 5 (release 0.3.0) adds transactions: the topic ``__transaction_state``, markers in logs,
   and pending offsets in ``__consumer_offsets``.
+- Version 6 (release 0.4.0) adds the default retention that the cluster remembers.
 """
 
 from collections.abc import Mapping
@@ -28,8 +29,10 @@ LISTENERS_VERSION = 4
 MEMBERSHIP_VERSION = 4
 #: The version from which producers can use transactions.
 TRANSACTIONS_VERSION = 5
+#: The version that stores the default retention.
+RETENTION_VERSION = 6
 #: The highest version that this software supports.
-LATEST_VERSION = 5
+LATEST_VERSION = 6
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -58,6 +61,8 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "raise_metadata_version": 2,
     "change_security": SECURITY_VERSION,
     "set_node_listeners": LISTENERS_VERSION,
+    "report_retention": RETENTION_VERSION,
+    "confirm_retention": RETENTION_VERSION,
 }
 
 

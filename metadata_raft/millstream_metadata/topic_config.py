@@ -316,6 +316,14 @@ class TopicSettings(Struct, frozen=True):
     segment_bytes: int
     segment_ms: int
 
+    @property
+    def retention_limits(self) -> tuple[int | None, int | None]:
+        """The age in milliseconds and the size in bytes above which retention deletes records."""
+        return (
+            self.retention_ms if self.cleanup_delete and self.retention_ms >= 0 else None,
+            self.retention_bytes if self.cleanup_delete and self.retention_bytes >= 0 else None,
+        )
+
 
 def effective(
     configs: Mapping[str, str], defaults: Mapping[str, str], *, replication_factor: int = 1

@@ -87,6 +87,7 @@ def keep(name: str, working: Path) -> None:
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
         store_security(node.address, stored)
+        stored["remembers_retention"] = True
         until_compacted(working / "data" / "log")
         store_membership(node.address)
     finally:

@@ -115,7 +115,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
     mode = "optional" if "security" in stored else "off"
     node = EmbeddedNode(
         tmp_path / "node",
-        log_retention_ms=-1,
+        # Only the remembered value protects the records from a retention of 1 ms.
+        log_retention_ms=1 if stored.get("remembers_retention") else -1,
         authentication_mode=mode,
         transactional_id_expiration_ms=CENTURY_MS,
     )
@@ -138,6 +139,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
         assert read_rest(node.address, stored) == left
         with Admin(bootstrap_servers=node.address) as admin:
             voters = {one.node_id: one.address for one in admin.describe_quorum().nodes}
+            assert admin.describe_configs(["plain"])["plain"]["retention.ms"].value == "-1"
         assert voters == {1: node.address}
         if security := stored.get("security"):
             check_security(node.address, security)

@@ -7,15 +7,17 @@ from pathlib import Path
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, TopicPartition
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
 from tests.cluster.released import unpack_release
+from tests.cluster.replicated import wait_until
 from tools.campaigns.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
 
-SOURCES = ("client_sdk/python", "services", "metadata_raft")
-# Version 0.2.0. The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
-RELEASE = "27fb9a8"
+SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
+# The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
+RELEASES = {"0.2.0": "27fb9a8", "0.3.0": "deac5b1e"}
 
 pytestmark = pytest.mark.slow
 
@@ -46,8 +48,9 @@ class Versions:
         return sum("-X" not in command.read_text().split("\0") for command in commands)
 
 
-def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
-    versions = Versions(unpack_release(tmp_path, RELEASE))
+@pytest.mark.parametrize("release", RELEASES)
+def test_no_write_is_lost_or_refused(release: str, tmp_path: Path) -> None:
+    versions = Versions(unpack_release(tmp_path, RELEASES[release]))
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster", ports.take_all([0] * port_count(3, 3, 2)), cluster_id="upgraded"
@@ -73,3 +76,8 @@ def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
             assert lost_records(servers, load, starts) == 0
             with Consumer(bootstrap_servers=servers) as consumer:
                 assert sum(consumer.end_offsets(list(starts)).values()) == len(load.acknowledged)
+            with Admin(bootstrap_servers=servers) as admin:
+                wait_until(
+                    lambda: admin.describe_quorum().metadata_version == LATEST_VERSION, "the raise"
+                )
+                assert admin.preview_retention().pending == ()

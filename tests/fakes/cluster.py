@@ -17,6 +17,7 @@ from millstream_metadata.image import (
 )
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.runtime.rpc.callers import Caller
 
 
@@ -162,6 +163,7 @@ class FakeClusterView:
         self._subscribers: list[Callable[[Delta], None]] = []
         self.node_id = node_id
         self.session = True
+        self.retention = NodeRetention(node_id, {}, may_be_forgotten=False)
         self.drained = False
         self.offline_reported = False
         self.executed: list[pb.ExecuteRequest] = []

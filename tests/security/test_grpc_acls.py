@@ -81,6 +81,8 @@ CASES = {
     "DescribeHealth": ({}, SEE_CLUSTER),
     "DescribeTopicUsage": ({"topics": ["a"]}, [("DESCRIBE", A)]),
     "DescribeBrokerUsage": ({}, SEE_CLUSTER),
+    "PreviewRetention": ({"topic": "a"}, [("DESCRIBE_CONFIGS", A)]),
+    "ConfirmRetention": ({}, [("ALTER_CONFIGS", "cluster")]),
     "DescribeCaller": ({}, []),
     "DescribePermissions": ({"topics": ["a"], "groups": ["g"]}, []),
     "AlterUser": ({}, ALTER_CLUSTER),

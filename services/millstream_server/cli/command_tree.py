@@ -126,6 +126,7 @@ COMMANDS: Sequence[Command | Group] = (
             Command("apply", "apply:apply", Access.WRITE),
             Command("health", "cluster:health", Access.READ),
             Command("replicate", "replicate:replicate", Access.WRITE),
+            Command("confirm-retention", "retention:confirm", Access.CONFIRM),
         ),
         ("clusters",),
     ),

@@ -57,6 +57,10 @@ class ClusterConfig(Struct, frozen=True):
     # The cluster's defaults for topic configurations, as set on the metadata nodes. Only used to
     # describe topics.
     topic_configs: dict[str, str] = field(default_factory=dict)
+    # The retention settings of this node's roles, by name. The cluster may apply higher values.
+    retention: dict[str, int] = field(default_factory=dict)
+    # True for a broker that was started without log.retention.ms.
+    retention_may_be_forgotten: bool = False
     # The part of this node's configuration that clients may read, by key.
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
     # Only used to describe a node that has no log directory.

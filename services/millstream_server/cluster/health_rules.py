@@ -23,6 +23,9 @@ SHARE_A_HOST = "share a host"
 MISSING_LISTENER = "missing the listener"
 #: A part of the finding about partitions in which a transaction stays open.
 HELD_BACK = "held back by a transaction that has been open for over ten minutes"
+#: A part of the findings about a default retention that the cluster does not apply.
+RETENTION_NOT_APPLIED = "a lower default retention, which is not applied"
+CONFIRM_RETENTION = "millstream cluster confirm-retention"
 # The same limit as in the alert MillstreamTransactionOpen.
 _TRANSACTION_AGE_MS_MAX = 600_000
 _SILENT = "not responding: check the process, the network and advertised.listeners"
@@ -81,6 +84,15 @@ class PartitionFacts(NamedTuple):
         return self.isr_count < self.replica_count
 
 
+class RetentionFacts(NamedTuple):
+    """A node setting that limits retention. The value -1 means no limit."""
+
+    setting: str
+    applied: int
+    #: The value with which each node was started, by node id.
+    configured: Mapping[int, int]
+
+
 class ClusterFacts(NamedTuple):
     """Everything that the rules look at."""
 
@@ -96,6 +108,10 @@ class ClusterFacts(NamedTuple):
     silent_broker_ids: Collection[int] = ()
     #: Empty if the quorum did not respond.
     voter_ids: Collection[int] = ()
+    retention: Sequence[RetentionFacts] = ()
+    #: The brokers whose records show that log.retention.ms was forgotten, if ``retention`` is empty
+    #: because of the metadata version.
+    overdue_broker_ids: Collection[int] = ()
 
 
 def find_problems(
@@ -132,6 +148,7 @@ def find_problems(
             may_name,
         ),
         *_check_transactions(partitions, may_name),
+        *_check_retention(facts),
         *_check_voters(facts),
         *_check_listeners([node for node in facts.nodes if not node.fenced]),
         *_check_layout(facts, may_name),
@@ -182,6 +199,24 @@ def _check_transactions(
         one._replace(text=f"{one.text}: run `millstream transaction list`", advisory=True)
         for one in _check_partitions(Severity.WARNING, HELD_BACK, held, may_name)
     ]
+
+
+def _check_retention(facts: ClusterFacts) -> list[Finding]:
+    """These findings are advisory, so that the rolling restart that changes a value can finish."""
+    state = f"configured with {RETENTION_NOT_APPLIED}"
+    remedy = "set log.retention.ms to the intended value"
+    findings = _warn(facts.overdue_broker_ids, "broker", f"{state}: {remedy}")
+    for setting, applied, configured in facts.retention:
+        lower = {node_id: value for node_id, value in configured.items() if value != applied}
+        values = " or ".join(map(str, sorted(set(lower.values()))))
+        kept = "no limit" if applied < 0 else applied
+        remedy = f"run `{CONFIRM_RETENTION}`"
+        if higher_ids := sorted(configured.keys() - lower):
+            noun = "node" if len(higher_ids) == 1 else "nodes"
+            remedy = f"lower it on {noun} {_listed(higher_ids)} too and {remedy}"
+        detail = f"({setting}={values} instead of {kept}): restore the setting, or {remedy}"
+        findings += _warn(lower, "node", f"{state} {detail}")
+    return [finding._replace(advisory=True) for finding in findings]
 
 
 def _check_voters(facts: ClusterFacts) -> list[Finding]:

@@ -8,6 +8,7 @@ from msgspec import Struct
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.runtime.rpc.callers import Caller
 
 Subscriber = Callable[[Delta], None]
@@ -25,6 +26,10 @@ class MetadataPlane(Protocol):
     @property
     def voters(self) -> Mapping[int, str]:
         """The address of each voter of the metadata quorum, as far as this node knows."""
+
+    @property
+    def retention(self) -> NodeRetention:
+        """The default retention that applies on this node, as of ``image``."""
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
         """Call ``subscriber`` on the event loop after every change of the image, in order.

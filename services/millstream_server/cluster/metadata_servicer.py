@@ -152,7 +152,7 @@ class MetadataServicer:
         image = await self._read(request.consistency, caller)
         topic = topic_by_name(image, request.topic)
         response = public.DescribeConfigsResponse(version=image.version)
-        defaults = self._config.topic_configs
+        defaults = self._config.topic_configs | self._plane.retention.topic_configs
         factor = len(topic.partitions[0].counted)
         values = topic_config.effective(topic.configs, defaults, replication_factor=factor)
         chosen = as_set(topic.configs)
@@ -176,6 +176,13 @@ class MetadataServicer:
         """Change a topic's settings."""
         write = pb.ExecuteRequest(alter_configs=request)
         return (await self._write(write, caller)).alter_configs
+
+    async def confirm_retention(
+        self, request: public.ConfirmRetentionRequest, caller: Caller
+    ) -> public.ConfirmRetentionResponse:
+        """Apply the lower default retention of the nodes."""
+        write = pb.ExecuteRequest(confirm_retention=request)
+        return public.ConfirmRetentionResponse(version=(await self._write(write, caller)).version)
 
     async def allocate_producer_id(
         self, request: public.AllocateProducerIdRequest, caller: Caller
@@ -350,6 +357,10 @@ def _altered(request: public.AlterConfigsRequest, names: Names) -> dict[str, Any
     }
 
 
+def _confirmed(request: public.ConfirmRetentionRequest, names: Names) -> dict[str, Any]:
+    return {"configs": listed(f"{name}={value}" for name, value in request.settings.items())}
+
+
 def _elected(request: public.ElectLeadersRequest, names: Names) -> dict[str, Any]:
     kind = public.ElectionKind.Name(request.kind) if request.kind < 3 else "unknown"
     partitions = [
@@ -449,6 +460,13 @@ METADATA_SERVICE = Service(
         Operation.ALTER_CONFIGS,
         _topic_by_name,
         audit=Audit(ResourceType.TOPIC, _altered),
+    ),
+    Row(
+        "ConfirmRetention",
+        MetadataServicer.confirm_retention,
+        Operation.ALTER_CONFIGS,
+        always(CLUSTER),
+        audit=Audit(details=_confirmed),
     ),
     Row(
         "AllocateProducerId",

@@ -14,6 +14,7 @@ import grpc
 import structlog
 
 from millstream_metadata.decide_version import own_report
+from millstream_metadata.delta import Delta
 from millstream_metadata.image_codec import listener_records
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -25,6 +26,7 @@ from millstream_server.cluster.followed_image import FollowedImage
 from millstream_server.cluster.image_lag import ImageLag
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.public_messages import role_numbers
 from millstream_server.cluster.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
@@ -52,6 +54,7 @@ class NodeSessionClient:
         clock: Clock,
         random: random.Random,
         switch_followed_node: Callable[[str], None],
+        retention: NodeRetention,
     ) -> None:
         """``switch_followed_node`` is called with the controller's address when the followed
         metadata node is behind."""
@@ -63,10 +66,12 @@ class NodeSessionClient:
         self._config = config
         self._clock = clock
         self._random = random
+        self._retention = retention
         self._shutting_down = False
         self._log_dir_offline = False
         # Set to send the next heartbeat immediately.
         self._send_now = asyncio.Event()
+        followed.subscribe(self._image_changed)
         self._lease = SessionLease()
         self._lag = ImageLag(config.image_timeout_ms)
         self._switch_followed_node = switch_followed_node
@@ -89,6 +94,12 @@ class NodeSessionClient:
         """See ``NodePlane``."""
         self._log_dir_offline = True
         self._send_now.set()
+
+    def _image_changed(self, delta: Delta) -> None:
+        """Report the retention as soon as the cluster can store it."""
+        is_raised = delta.image.metadata_version > delta.previous.metadata_version
+        if is_raised and self._retention.due_report() is not None:
+            self._send_now.set()
 
     async def run(self) -> None:
         """Keep the session until cancelled."""
@@ -210,6 +221,7 @@ class NodeSessionClient:
                 shutting_down=self._shutting_down,
                 log_dir_offline=self._log_dir_offline,
                 disk_refuses=self._disk_refuses(),
+                retention=self._retention.due_report(),
             )
             try:
                 async with asyncio.timeout(registered.heartbeat_interval_ms / 1000):

@@ -19,6 +19,7 @@ from millstream_server.cluster.followed_image import FollowedImage
 from millstream_server.cluster.image_follower import ImageFollower
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration, Subscriber, Unsubscribe
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.node_session import NodeSessionClient
 from millstream_server.cluster.partition_quota import within_quota
 from millstream_server.cluster.request_sessions import RequestSessions
@@ -59,6 +60,10 @@ class ClusterView:
         self._clock = clock
         self._channels = MetadataChannels(bootstrap, dial, stored_voters, store_voters)
         self._followed = FollowedImage(config.version_waiters_max)
+        self.retention = NodeRetention(
+            identity.node_id, config.retention, may_be_forgotten=config.retention_may_be_forgotten
+        )
+        self._followed.subscribe(self.retention.image_changed)
         self._follower = ImageFollower(self._followed, self._channels, identity, config, random)
         self._client = ControllerClient(
             self._channels, config, clock, random, self._follower.learn_voters_from
@@ -76,6 +81,7 @@ class ClusterView:
                 clock,
                 random,
                 self._follower.switch_to,
+                self.retention,
             )
         # When this node was first asked to stop, monotonic milliseconds.
         self._asked_to_stop_ms: int | None = None

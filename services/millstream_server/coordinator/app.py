@@ -6,6 +6,7 @@ from random import Random
 import structlog
 from prometheus_client import CollectorRegistry
 
+from millstream_metadata.default_retention import OFFSETS_RETENTION_MINUTES
 from millstream_server.cluster.metadata_plane import NodePlane, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.coordinator.groups.group_shard import GroupShard
@@ -151,7 +152,11 @@ class CoordinatorApp:
 
     def _new_shard(self) -> GroupShard:
         return GroupShard(
-            self._config, self._metrics, self._new_member_id, lambda: self.shards.topics
+            self._config,
+            self._metrics,
+            self._new_member_id,
+            lambda: self.shards.topics,
+            lambda: self._cluster.retention.applied.get(OFFSETS_RETENTION_MINUTES),
         )
 
     def _new_member_id(self) -> str:

@@ -1,6 +1,12 @@
 """Converts the node's configuration to the settings of each service. This module does no I/O."""
 
 from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.default_retention import (
+    LOG_RETENTION_BYTES,
+    LOG_RETENTION_MS,
+    OFFSETS_RETENTION_MINUTES,
+    SETTING_ROLES,
+)
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
@@ -133,10 +139,18 @@ def raft_config(config: NodeConfig) -> RaftConfig:
 
 def cluster_config(config: NodeConfig) -> ClusterConfig:
     """Settings of the node's view of its cluster."""
+    retention = {
+        LOG_RETENTION_BYTES: config.log_retention_bytes,
+        LOG_RETENTION_MS: config.log_retention_ms,
+        OFFSETS_RETENTION_MINUTES: config.offsets_retention_minutes,
+    }
+    roles, is_set = config.process_roles, "log_retention_ms" in config.model_fields_set
     return ClusterConfig(
         session_timeout_ms=config.broker_session_timeout_ms,
         metadata_version_max=config.metadata_version_max,
         topic_configs=topic_configs(config),
+        retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
+        retention_may_be_forgotten="broker" in roles and not is_set,
         node_settings=_node_settings(config),
         data_dir=config.data_dir,
     )

@@ -30,6 +30,9 @@ def built(kind: type[Message], **fields: st.SearchStrategy[object]) -> st.Search
 
 ACLS = st.lists(built(Acl, principal=st.sampled_from(["User:a", "User:b"])), max_size=2)
 ASSIGNMENTS = st.lists(built(pb.ReplicaAssignment, replica_ids=REPLICAS), max_size=3)
+RETENTION = st.integers(-1, 2).map(
+    lambda value: [pb.RetentionSetting(name="log.retention.ms", value=value)]
+)
 NODE_EVENT = {"node_id": NODES, "node_epoch": EPOCHS}
 REGISTRATION = built(pb.ReplicaRegistration, **NODE_EVENT)
 CHANGE = {
@@ -119,6 +122,10 @@ COMMANDS = {
         version=st.integers(0, 4),
         expected_next_node_epoch=st.integers(3, 5),
     ),
+    "report_retention": built(
+        pb.RetentionReport, node_id=NODES, settings=RETENTION, has_overdue_records=st.booleans()
+    ),
+    "confirm_retention": built(pb.ConfirmRetention, settings=RETENTION),
     "set_node_listeners": built(
         pb.SetNodeListeners,
         node_id=NODES,

@@ -4002,6 +4002,98 @@ func (x *DrainBrokerResponse) GetVersion() uint64 {
 	return 0
 }
 
+// The defaults to confirm.
+type ConfirmRetentionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new values, by the name of the node setting, such as `log.retention.ms`.
+	Settings      map[string]int64 `protobuf:"bytes,1,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRetentionRequest) Reset() {
+	*x = ConfirmRetentionRequest{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRetentionRequest) ProtoMessage() {}
+
+func (x *ConfirmRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRetentionRequest.ProtoReflect.Descriptor instead.
+func (*ConfirmRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ConfirmRetentionRequest) GetSettings() map[string]int64 {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// The result of a confirmation.
+type ConfirmRetentionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Version of the metadata that includes the change.
+	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmRetentionResponse) Reset() {
+	*x = ConfirmRetentionResponse{}
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmRetentionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmRetentionResponse) ProtoMessage() {}
+
+func (x *ConfirmRetentionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_metadata_service_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmRetentionResponse.ProtoReflect.Descriptor instead.
+func (*ConfirmRetentionResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ConfirmRetentionResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 var File_millstream_v1_metadata_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_metadata_service_proto_rawDesc = "" +
@@ -4308,6 +4400,13 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\v2\x18.millstream.v1.RequestIdR\trequestId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\rR\x06nodeId\"/\n" +
 	"\x13DrainBrokerResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\xa8\x01\n" +
+	"\x17ConfirmRetentionRequest\x12P\n" +
+	"\bsettings\x18\x01 \x03(\v24.millstream.v1.ConfirmRetentionRequest.SettingsEntryR\bsettings\x1a;\n" +
+	"\rSettingsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"4\n" +
+	"\x18ConfirmRetentionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion*n\n" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n" +
@@ -4330,7 +4429,7 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\fElectionKind\x12\x1d\n" +
 	"\x19ELECTION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17ELECTION_KIND_PREFERRED\x10\x01\x12\x19\n" +
-	"\x15ELECTION_KIND_UNCLEAN\x10\x022\xea\x0f\n" +
+	"\x15ELECTION_KIND_UNCLEAN\x10\x022\xd4\x10\n" +
 	"\x0fMetadataService\x12^\n" +
 	"\fWatchCluster\x12\".millstream.v1.WatchClusterRequest\x1a#.millstream.v1.WatchClusterResponse\"\x03\x90\x02\x010\x01\x12e\n" +
 	"\x0fDescribeCluster\x12%.millstream.v1.DescribeClusterRequest\x1a&.millstream.v1.DescribeClusterResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -4352,7 +4451,8 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x1bAlterPartitionReassignments\x121.millstream.v1.AlterPartitionReassignmentsRequest\x1a2.millstream.v1.AlterPartitionReassignmentsResponse\x12\x86\x01\n" +
 	"\x1aListPartitionReassignments\x120.millstream.v1.ListPartitionReassignmentsRequest\x1a1.millstream.v1.ListPartitionReassignmentsResponse\"\x03\x90\x02\x01\x12i\n" +
 	"\x12DecommissionBroker\x12(.millstream.v1.DecommissionBrokerRequest\x1a).millstream.v1.DecommissionBrokerResponse\x12T\n" +
-	"\vDrainBroker\x12!.millstream.v1.DrainBrokerRequest\x1a\".millstream.v1.DrainBrokerResponseBG\n" +
+	"\vDrainBroker\x12!.millstream.v1.DrainBrokerRequest\x1a\".millstream.v1.DrainBrokerResponse\x12h\n" +
+	"\x10ConfirmRetention\x12&.millstream.v1.ConfirmRetentionRequest\x1a'.millstream.v1.ConfirmRetentionResponse\"\x03\x90\x02\x02BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -4368,7 +4468,7 @@ func file_millstream_v1_metadata_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_metadata_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_millstream_v1_metadata_service_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_millstream_v1_metadata_service_proto_goTypes = []any{
 	(NodeRole)(0),                               // 0: millstream.v1.NodeRole
 	(KeyPartitioner)(0),                         // 1: millstream.v1.KeyPartitioner
@@ -4428,16 +4528,19 @@ var file_millstream_v1_metadata_service_proto_goTypes = []any{
 	(*DecommissionBrokerResponse)(nil),          // 55: millstream.v1.DecommissionBrokerResponse
 	(*DrainBrokerRequest)(nil),                  // 56: millstream.v1.DrainBrokerRequest
 	(*DrainBrokerResponse)(nil),                 // 57: millstream.v1.DrainBrokerResponse
-	nil,                                         // 58: millstream.v1.Topic.ConfigsEntry
-	nil,                                         // 59: millstream.v1.CreateTopicRequest.ConfigsEntry
-	nil,                                         // 60: millstream.v1.AlterConfigsRequest.SetEntry
-	(ErrorReason)(0),                            // 61: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                            // 62: millstream.v1.RetryAdvice
+	(*ConfirmRetentionRequest)(nil),             // 58: millstream.v1.ConfirmRetentionRequest
+	(*ConfirmRetentionResponse)(nil),            // 59: millstream.v1.ConfirmRetentionResponse
+	nil,                                         // 60: millstream.v1.Topic.ConfigsEntry
+	nil,                                         // 61: millstream.v1.CreateTopicRequest.ConfigsEntry
+	nil,                                         // 62: millstream.v1.AlterConfigsRequest.SetEntry
+	nil,                                         // 63: millstream.v1.ConfirmRetentionRequest.SettingsEntry
+	(ErrorReason)(0),                            // 64: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                            // 65: millstream.v1.RetryAdvice
 }
 var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.Node.roles:type_name -> millstream.v1.NodeRole
 	9,  // 1: millstream.v1.Topic.partitions:type_name -> millstream.v1.Partition
-	58, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
+	60, // 2: millstream.v1.Topic.configs:type_name -> millstream.v1.Topic.ConfigsEntry
 	1,  // 3: millstream.v1.Topic.key_partitioner:type_name -> millstream.v1.KeyPartitioner
 	7,  // 4: millstream.v1.WatchClusterResponse.nodes:type_name -> millstream.v1.Node
 	10, // 5: millstream.v1.WatchClusterResponse.topics:type_name -> millstream.v1.Topic
@@ -4449,7 +4552,7 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	6,  // 11: millstream.v1.DescribeTopicsRequest.consistency:type_name -> millstream.v1.ReadConsistency
 	10, // 12: millstream.v1.DescribeTopicsResponse.topics:type_name -> millstream.v1.Topic
 	5,  // 13: millstream.v1.CreateTopicRequest.request_id:type_name -> millstream.v1.RequestId
-	59, // 14: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
+	61, // 14: millstream.v1.CreateTopicRequest.configs:type_name -> millstream.v1.CreateTopicRequest.ConfigsEntry
 	10, // 15: millstream.v1.CreateTopicResponse.topic:type_name -> millstream.v1.Topic
 	5,  // 16: millstream.v1.DeleteTopicRequest.request_id:type_name -> millstream.v1.RequestId
 	5,  // 17: millstream.v1.CreatePartitionsRequest.request_id:type_name -> millstream.v1.RequestId
@@ -4458,7 +4561,7 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	2,  // 20: millstream.v1.ConfigEntry.source:type_name -> millstream.v1.ConfigSource
 	28, // 21: millstream.v1.DescribeConfigsResponse.entries:type_name -> millstream.v1.ConfigEntry
 	5,  // 22: millstream.v1.AlterConfigsRequest.request_id:type_name -> millstream.v1.RequestId
-	60, // 23: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
+	62, // 23: millstream.v1.AlterConfigsRequest.set:type_name -> millstream.v1.AlterConfigsRequest.SetEntry
 	7,  // 24: millstream.v1.FindCoordinatorResponse.node:type_name -> millstream.v1.Node
 	40, // 25: millstream.v1.DescribeQuorumResponse.nodes:type_name -> millstream.v1.QuorumNode
 	40, // 26: millstream.v1.DescribeQuorumResponse.learners:type_name -> millstream.v1.QuorumNode
@@ -4468,62 +4571,65 @@ var file_millstream_v1_metadata_service_proto_depIdxs = []int32{
 	4,  // 30: millstream.v1.ElectLeadersRequest.kind:type_name -> millstream.v1.ElectionKind
 	44, // 31: millstream.v1.ElectLeadersRequest.partitions:type_name -> millstream.v1.ElectionTarget
 	46, // 32: millstream.v1.ElectLeadersResponse.results:type_name -> millstream.v1.ElectionResult
-	61, // 33: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
-	62, // 34: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
+	64, // 33: millstream.v1.ElectionResult.error:type_name -> millstream.v1.ErrorReason
+	65, // 34: millstream.v1.ElectionResult.retry:type_name -> millstream.v1.RetryAdvice
 	5,  // 35: millstream.v1.AlterPartitionReassignmentsRequest.request_id:type_name -> millstream.v1.RequestId
 	48, // 36: millstream.v1.AlterPartitionReassignmentsRequest.partitions:type_name -> millstream.v1.PartitionReassignment
 	50, // 37: millstream.v1.AlterPartitionReassignmentsResponse.results:type_name -> millstream.v1.PartitionReassignmentResult
-	61, // 38: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
-	62, // 39: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
+	64, // 38: millstream.v1.PartitionReassignmentResult.error:type_name -> millstream.v1.ErrorReason
+	65, // 39: millstream.v1.PartitionReassignmentResult.retry:type_name -> millstream.v1.RetryAdvice
 	6,  // 40: millstream.v1.ListPartitionReassignmentsRequest.consistency:type_name -> millstream.v1.ReadConsistency
 	53, // 41: millstream.v1.ListPartitionReassignmentsResponse.reassignments:type_name -> millstream.v1.OngoingReassignment
 	5,  // 42: millstream.v1.DecommissionBrokerRequest.request_id:type_name -> millstream.v1.RequestId
 	5,  // 43: millstream.v1.DrainBrokerRequest.request_id:type_name -> millstream.v1.RequestId
-	11, // 44: millstream.v1.MetadataService.WatchCluster:input_type -> millstream.v1.WatchClusterRequest
-	13, // 45: millstream.v1.MetadataService.DescribeCluster:input_type -> millstream.v1.DescribeClusterRequest
-	15, // 46: millstream.v1.MetadataService.ListTopics:input_type -> millstream.v1.ListTopicsRequest
-	17, // 47: millstream.v1.MetadataService.DescribeTopics:input_type -> millstream.v1.DescribeTopicsRequest
-	19, // 48: millstream.v1.MetadataService.OpenRequestSession:input_type -> millstream.v1.OpenRequestSessionRequest
-	21, // 49: millstream.v1.MetadataService.CreateTopic:input_type -> millstream.v1.CreateTopicRequest
-	23, // 50: millstream.v1.MetadataService.DeleteTopic:input_type -> millstream.v1.DeleteTopicRequest
-	25, // 51: millstream.v1.MetadataService.CreatePartitions:input_type -> millstream.v1.CreatePartitionsRequest
-	27, // 52: millstream.v1.MetadataService.DescribeConfigs:input_type -> millstream.v1.DescribeConfigsRequest
-	30, // 53: millstream.v1.MetadataService.AlterConfigs:input_type -> millstream.v1.AlterConfigsRequest
-	32, // 54: millstream.v1.MetadataService.AllocateProducerId:input_type -> millstream.v1.AllocateProducerIdRequest
-	34, // 55: millstream.v1.MetadataService.FindCoordinator:input_type -> millstream.v1.FindCoordinatorRequest
-	36, // 56: millstream.v1.MetadataService.DescribeQuorum:input_type -> millstream.v1.DescribeQuorumRequest
-	38, // 57: millstream.v1.MetadataService.AlterQuorum:input_type -> millstream.v1.AlterQuorumRequest
-	41, // 58: millstream.v1.MetadataService.UnregisterNode:input_type -> millstream.v1.UnregisterNodeRequest
-	43, // 59: millstream.v1.MetadataService.ElectLeaders:input_type -> millstream.v1.ElectLeadersRequest
-	47, // 60: millstream.v1.MetadataService.AlterPartitionReassignments:input_type -> millstream.v1.AlterPartitionReassignmentsRequest
-	51, // 61: millstream.v1.MetadataService.ListPartitionReassignments:input_type -> millstream.v1.ListPartitionReassignmentsRequest
-	54, // 62: millstream.v1.MetadataService.DecommissionBroker:input_type -> millstream.v1.DecommissionBrokerRequest
-	56, // 63: millstream.v1.MetadataService.DrainBroker:input_type -> millstream.v1.DrainBrokerRequest
-	12, // 64: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
-	14, // 65: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
-	16, // 66: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
-	18, // 67: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
-	20, // 68: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
-	22, // 69: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
-	24, // 70: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
-	26, // 71: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
-	29, // 72: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
-	31, // 73: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
-	33, // 74: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
-	35, // 75: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
-	37, // 76: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
-	39, // 77: millstream.v1.MetadataService.AlterQuorum:output_type -> millstream.v1.AlterQuorumResponse
-	42, // 78: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
-	45, // 79: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
-	49, // 80: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
-	52, // 81: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
-	55, // 82: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
-	57, // 83: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
-	64, // [64:84] is the sub-list for method output_type
-	44, // [44:64] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	63, // 44: millstream.v1.ConfirmRetentionRequest.settings:type_name -> millstream.v1.ConfirmRetentionRequest.SettingsEntry
+	11, // 45: millstream.v1.MetadataService.WatchCluster:input_type -> millstream.v1.WatchClusterRequest
+	13, // 46: millstream.v1.MetadataService.DescribeCluster:input_type -> millstream.v1.DescribeClusterRequest
+	15, // 47: millstream.v1.MetadataService.ListTopics:input_type -> millstream.v1.ListTopicsRequest
+	17, // 48: millstream.v1.MetadataService.DescribeTopics:input_type -> millstream.v1.DescribeTopicsRequest
+	19, // 49: millstream.v1.MetadataService.OpenRequestSession:input_type -> millstream.v1.OpenRequestSessionRequest
+	21, // 50: millstream.v1.MetadataService.CreateTopic:input_type -> millstream.v1.CreateTopicRequest
+	23, // 51: millstream.v1.MetadataService.DeleteTopic:input_type -> millstream.v1.DeleteTopicRequest
+	25, // 52: millstream.v1.MetadataService.CreatePartitions:input_type -> millstream.v1.CreatePartitionsRequest
+	27, // 53: millstream.v1.MetadataService.DescribeConfigs:input_type -> millstream.v1.DescribeConfigsRequest
+	30, // 54: millstream.v1.MetadataService.AlterConfigs:input_type -> millstream.v1.AlterConfigsRequest
+	32, // 55: millstream.v1.MetadataService.AllocateProducerId:input_type -> millstream.v1.AllocateProducerIdRequest
+	34, // 56: millstream.v1.MetadataService.FindCoordinator:input_type -> millstream.v1.FindCoordinatorRequest
+	36, // 57: millstream.v1.MetadataService.DescribeQuorum:input_type -> millstream.v1.DescribeQuorumRequest
+	38, // 58: millstream.v1.MetadataService.AlterQuorum:input_type -> millstream.v1.AlterQuorumRequest
+	41, // 59: millstream.v1.MetadataService.UnregisterNode:input_type -> millstream.v1.UnregisterNodeRequest
+	43, // 60: millstream.v1.MetadataService.ElectLeaders:input_type -> millstream.v1.ElectLeadersRequest
+	47, // 61: millstream.v1.MetadataService.AlterPartitionReassignments:input_type -> millstream.v1.AlterPartitionReassignmentsRequest
+	51, // 62: millstream.v1.MetadataService.ListPartitionReassignments:input_type -> millstream.v1.ListPartitionReassignmentsRequest
+	54, // 63: millstream.v1.MetadataService.DecommissionBroker:input_type -> millstream.v1.DecommissionBrokerRequest
+	56, // 64: millstream.v1.MetadataService.DrainBroker:input_type -> millstream.v1.DrainBrokerRequest
+	58, // 65: millstream.v1.MetadataService.ConfirmRetention:input_type -> millstream.v1.ConfirmRetentionRequest
+	12, // 66: millstream.v1.MetadataService.WatchCluster:output_type -> millstream.v1.WatchClusterResponse
+	14, // 67: millstream.v1.MetadataService.DescribeCluster:output_type -> millstream.v1.DescribeClusterResponse
+	16, // 68: millstream.v1.MetadataService.ListTopics:output_type -> millstream.v1.ListTopicsResponse
+	18, // 69: millstream.v1.MetadataService.DescribeTopics:output_type -> millstream.v1.DescribeTopicsResponse
+	20, // 70: millstream.v1.MetadataService.OpenRequestSession:output_type -> millstream.v1.OpenRequestSessionResponse
+	22, // 71: millstream.v1.MetadataService.CreateTopic:output_type -> millstream.v1.CreateTopicResponse
+	24, // 72: millstream.v1.MetadataService.DeleteTopic:output_type -> millstream.v1.DeleteTopicResponse
+	26, // 73: millstream.v1.MetadataService.CreatePartitions:output_type -> millstream.v1.CreatePartitionsResponse
+	29, // 74: millstream.v1.MetadataService.DescribeConfigs:output_type -> millstream.v1.DescribeConfigsResponse
+	31, // 75: millstream.v1.MetadataService.AlterConfigs:output_type -> millstream.v1.AlterConfigsResponse
+	33, // 76: millstream.v1.MetadataService.AllocateProducerId:output_type -> millstream.v1.AllocateProducerIdResponse
+	35, // 77: millstream.v1.MetadataService.FindCoordinator:output_type -> millstream.v1.FindCoordinatorResponse
+	37, // 78: millstream.v1.MetadataService.DescribeQuorum:output_type -> millstream.v1.DescribeQuorumResponse
+	39, // 79: millstream.v1.MetadataService.AlterQuorum:output_type -> millstream.v1.AlterQuorumResponse
+	42, // 80: millstream.v1.MetadataService.UnregisterNode:output_type -> millstream.v1.UnregisterNodeResponse
+	45, // 81: millstream.v1.MetadataService.ElectLeaders:output_type -> millstream.v1.ElectLeadersResponse
+	49, // 82: millstream.v1.MetadataService.AlterPartitionReassignments:output_type -> millstream.v1.AlterPartitionReassignmentsResponse
+	52, // 83: millstream.v1.MetadataService.ListPartitionReassignments:output_type -> millstream.v1.ListPartitionReassignmentsResponse
+	55, // 84: millstream.v1.MetadataService.DecommissionBroker:output_type -> millstream.v1.DecommissionBrokerResponse
+	57, // 85: millstream.v1.MetadataService.DrainBroker:output_type -> millstream.v1.DrainBrokerResponse
+	59, // 86: millstream.v1.MetadataService.ConfirmRetention:output_type -> millstream.v1.ConfirmRetentionResponse
+	66, // [66:87] is the sub-list for method output_type
+	45, // [45:66] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_metadata_service_proto_init() }
@@ -4549,7 +4655,7 @@ func file_millstream_v1_metadata_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_metadata_service_proto_rawDesc), len(file_millstream_v1_metadata_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   56,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,7 @@ const (
 	MetadataService_ListPartitionReassignments_FullMethodName  = "/millstream.v1.MetadataService/ListPartitionReassignments"
 	MetadataService_DecommissionBroker_FullMethodName          = "/millstream.v1.MetadataService/DecommissionBroker"
 	MetadataService_DrainBroker_FullMethodName                 = "/millstream.v1.MetadataService/DrainBroker"
+	MetadataService_ConfirmRetention_FullMethodName            = "/millstream.v1.MetadataService/ConfirmRetention"
 )
 
 // MetadataServiceClient is the client API for MetadataService service.
@@ -99,6 +100,10 @@ type MetadataServiceClient interface {
 	DecommissionBroker(ctx context.Context, in *DecommissionBrokerRequest, opts ...grpc.CallOption) (*DecommissionBrokerResponse, error)
 	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(ctx context.Context, in *DrainBrokerRequest, opts ...grpc.CallOption) (*DrainBrokerResponse, error)
+	// Applies the lower default retention with which the nodes were started, and so deletes records.
+	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+	// UNSUPPORTED below metadata version 6.
+	ConfirmRetention(ctx context.Context, in *ConfirmRetentionRequest, opts ...grpc.CallOption) (*ConfirmRetentionResponse, error)
 }
 
 type metadataServiceClient struct {
@@ -318,6 +323,16 @@ func (c *metadataServiceClient) DrainBroker(ctx context.Context, in *DrainBroker
 	return out, nil
 }
 
+func (c *metadataServiceClient) ConfirmRetention(ctx context.Context, in *ConfirmRetentionRequest, opts ...grpc.CallOption) (*ConfirmRetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmRetentionResponse)
+	err := c.cc.Invoke(ctx, MetadataService_ConfirmRetention_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MetadataServiceServer is the server API for MetadataService service.
 // All implementations must embed UnimplementedMetadataServiceServer
 // for forward compatibility.
@@ -374,6 +389,10 @@ type MetadataServiceServer interface {
 	DecommissionBroker(context.Context, *DecommissionBrokerRequest) (*DecommissionBrokerResponse, error)
 	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(context.Context, *DrainBrokerRequest) (*DrainBrokerResponse, error)
+	// Applies the lower default retention with which the nodes were started, and so deletes records.
+	// `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+	// UNSUPPORTED below metadata version 6.
+	ConfirmRetention(context.Context, *ConfirmRetentionRequest) (*ConfirmRetentionResponse, error)
 	mustEmbedUnimplementedMetadataServiceServer()
 }
 
@@ -443,6 +462,9 @@ func (UnimplementedMetadataServiceServer) DecommissionBroker(context.Context, *D
 }
 func (UnimplementedMetadataServiceServer) DrainBroker(context.Context, *DrainBrokerRequest) (*DrainBrokerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainBroker not implemented")
+}
+func (UnimplementedMetadataServiceServer) ConfirmRetention(context.Context, *ConfirmRetentionRequest) (*ConfirmRetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmRetention not implemented")
 }
 func (UnimplementedMetadataServiceServer) mustEmbedUnimplementedMetadataServiceServer() {}
 func (UnimplementedMetadataServiceServer) testEmbeddedByValue()                         {}
@@ -818,6 +840,24 @@ func _MetadataService_DrainBroker_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MetadataService_ConfirmRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetadataServiceServer).ConfirmRetention(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MetadataService_ConfirmRetention_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetadataServiceServer).ConfirmRetention(ctx, req.(*ConfirmRetentionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MetadataService_ServiceDesc is the grpc.ServiceDesc for MetadataService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -900,6 +940,10 @@ var MetadataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainBroker",
 			Handler:    _MetadataService_DrainBroker_Handler,
+		},
+		{
+			MethodName: "ConfirmRetention",
+			Handler:    _MetadataService_ConfirmRetention_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

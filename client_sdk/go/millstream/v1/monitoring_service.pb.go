@@ -949,6 +949,271 @@ func (x *TrafficSample) GetTraffic() *Traffic {
 	return nil
 }
 
+// The change to preview.
+type PreviewRetentionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic whose settings would change. Empty: preview the defaults that await confirmation.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The settings of the topic to set, as in `AlterConfigsRequest`.
+	Set map[string]string `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The settings of the topic to reset to their defaults.
+	Unset         []string `protobuf:"bytes,3,rep,name=unset,proto3" json:"unset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewRetentionRequest) Reset() {
+	*x = PreviewRetentionRequest{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewRetentionRequest) ProtoMessage() {}
+
+func (x *PreviewRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewRetentionRequest.ProtoReflect.Descriptor instead.
+func (*PreviewRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *PreviewRetentionRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PreviewRetentionRequest) GetSet() map[string]string {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *PreviewRetentionRequest) GetUnset() []string {
+	if x != nil {
+		return x.Unset
+	}
+	return nil
+}
+
+// The effect of a change on the stored records.
+type PreviewRetentionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topics whose retention the change lowers and that the caller may describe, sorted by name.
+	Topics []*TopicDeletion `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The defaults that await confirmation. Empty if the request names a topic.
+	Pending []*PendingRetention `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
+	// Number of further topics whose retention the change lowers, but that the caller may not describe.
+	HiddenTopicCount uint32 `protobuf:"varint,3,opt,name=hidden_topic_count,json=hiddenTopicCount,proto3" json:"hidden_topic_count,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PreviewRetentionResponse) Reset() {
+	*x = PreviewRetentionResponse{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewRetentionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewRetentionResponse) ProtoMessage() {}
+
+func (x *PreviewRetentionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewRetentionResponse.ProtoReflect.Descriptor instead.
+func (*PreviewRetentionResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *PreviewRetentionResponse) GetTopics() []*TopicDeletion {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *PreviewRetentionResponse) GetPending() []*PendingRetention {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
+}
+
+func (x *PreviewRetentionResponse) GetHiddenTopicCount() uint32 {
+	if x != nil {
+		return x.HiddenTopicCount
+	}
+	return 0
+}
+
+// An estimate of the records that a lower retention deletes from a topic immediately.
+type TopicDeletion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Number of offsets. A compacted topic has fewer records.
+	RecordCount uint64 `protobuf:"varint,2,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
+	// Bytes of one replica of each partition.
+	SizeBytes uint64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// Number of partitions that the figures lack, because no leader reported them.
+	MissingPartitionCount uint32 `protobuf:"varint,4,opt,name=missing_partition_count,json=missingPartitionCount,proto3" json:"missing_partition_count,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *TopicDeletion) Reset() {
+	*x = TopicDeletion{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicDeletion) ProtoMessage() {}
+
+func (x *TopicDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicDeletion.ProtoReflect.Descriptor instead.
+func (*TopicDeletion) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TopicDeletion) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *TopicDeletion) GetRecordCount() uint64 {
+	if x != nil {
+		return x.RecordCount
+	}
+	return 0
+}
+
+func (x *TopicDeletion) GetSizeBytes() uint64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *TopicDeletion) GetMissingPartitionCount() uint32 {
+	if x != nil {
+		return x.MissingPartitionCount
+	}
+	return 0
+}
+
+// A default that is lower on the nodes than the value that the cluster applies.
+type PendingRetention struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the node setting, such as `log.retention.ms`.
+	Setting string `protobuf:"bytes,1,opt,name=setting,proto3" json:"setting,omitempty"`
+	// The value that applies. -1: no limit.
+	Applied int64 `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The highest value on any node, which applies after the confirmation.
+	Configured    int64 `protobuf:"varint,3,opt,name=configured,proto3" json:"configured,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingRetention) Reset() {
+	*x = PendingRetention{}
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingRetention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingRetention) ProtoMessage() {}
+
+func (x *PendingRetention) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_monitoring_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingRetention.ProtoReflect.Descriptor instead.
+func (*PendingRetention) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_monitoring_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PendingRetention) GetSetting() string {
+	if x != nil {
+		return x.Setting
+	}
+	return ""
+}
+
+func (x *PendingRetention) GetApplied() int64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *PendingRetention) GetConfigured() int64 {
+	if x != nil {
+		return x.Configured
+	}
+	return 0
+}
+
 var File_millstream_v1_monitoring_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
@@ -1023,16 +1288,40 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\ahistory\x18\a \x03(\v2\x1c.millstream.v1.TrafficSampleR\ahistory\"d\n" +
 	"\rTrafficSample\x12!\n" +
 	"\ftimestamp_ms\x18\x01 \x01(\x03R\vtimestampMs\x120\n" +
-	"\atraffic\x18\x02 \x01(\v2\x16.millstream.v1.TrafficR\atraffic*z\n" +
+	"\atraffic\x18\x02 \x01(\v2\x16.millstream.v1.TrafficR\atraffic\"\xc0\x01\n" +
+	"\x17PreviewRetentionRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12A\n" +
+	"\x03set\x18\x02 \x03(\v2/.millstream.v1.PreviewRetentionRequest.SetEntryR\x03set\x12\x14\n" +
+	"\x05unset\x18\x03 \x03(\tR\x05unset\x1a6\n" +
+	"\bSetEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb9\x01\n" +
+	"\x18PreviewRetentionResponse\x124\n" +
+	"\x06topics\x18\x01 \x03(\v2\x1c.millstream.v1.TopicDeletionR\x06topics\x129\n" +
+	"\apending\x18\x02 \x03(\v2\x1f.millstream.v1.PendingRetentionR\apending\x12,\n" +
+	"\x12hidden_topic_count\x18\x03 \x01(\rR\x10hiddenTopicCount\"\x9f\x01\n" +
+	"\rTopicDeletion\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\frecord_count\x18\x02 \x01(\x04R\vrecordCount\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x03 \x01(\x04R\tsizeBytes\x126\n" +
+	"\x17missing_partition_count\x18\x04 \x01(\rR\x15missingPartitionCount\"f\n" +
+	"\x10PendingRetention\x12\x18\n" +
+	"\asetting\x18\x01 \x01(\tR\asetting\x12\x18\n" +
+	"\aapplied\x18\x02 \x01(\x03R\aapplied\x12\x1e\n" +
+	"\n" +
+	"configured\x18\x03 \x01(\x03R\n" +
+	"configured*z\n" +
 	"\fHealthStatus\x12\x1d\n" +
 	"\x19HEALTH_STATUS_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10HEALTH_STATUS_OK\x10\x01\x12\x19\n" +
 	"\x15HEALTH_STATUS_WARNING\x10\x02\x12\x1a\n" +
-	"\x16HEALTH_STATUS_CRITICAL\x10\x032\xda\x02\n" +
+	"\x16HEALTH_STATUS_CRITICAL\x10\x032\xc4\x03\n" +
 	"\x11MonitoringService\x12b\n" +
 	"\x0eDescribeHealth\x12$.millstream.v1.DescribeHealthRequest\x1a%.millstream.v1.DescribeHealthResponse\"\x03\x90\x02\x01\x12n\n" +
 	"\x12DescribeTopicUsage\x12(.millstream.v1.DescribeTopicUsageRequest\x1a).millstream.v1.DescribeTopicUsageResponse\"\x03\x90\x02\x01\x12q\n" +
-	"\x13DescribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01BG\n" +
+	"\x13DescribeBrokerUsage\x12).millstream.v1.DescribeBrokerUsageRequest\x1a*.millstream.v1.DescribeBrokerUsageResponse\"\x03\x90\x02\x01\x12h\n" +
+	"\x10PreviewRetention\x12&.millstream.v1.PreviewRetentionRequest\x1a'.millstream.v1.PreviewRetentionResponse\"\x03\x90\x02\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -1048,7 +1337,7 @@ func file_millstream_v1_monitoring_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_monitoring_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_millstream_v1_monitoring_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_millstream_v1_monitoring_service_proto_goTypes = []any{
 	(HealthStatus)(0),                   // 0: millstream.v1.HealthStatus
 	(*DescribeHealthRequest)(nil),       // 1: millstream.v1.DescribeHealthRequest
@@ -1064,6 +1353,11 @@ var file_millstream_v1_monitoring_service_proto_goTypes = []any{
 	(*DescribeBrokerUsageResponse)(nil), // 11: millstream.v1.DescribeBrokerUsageResponse
 	(*BrokerUsage)(nil),                 // 12: millstream.v1.BrokerUsage
 	(*TrafficSample)(nil),               // 13: millstream.v1.TrafficSample
+	(*PreviewRetentionRequest)(nil),     // 14: millstream.v1.PreviewRetentionRequest
+	(*PreviewRetentionResponse)(nil),    // 15: millstream.v1.PreviewRetentionResponse
+	(*TopicDeletion)(nil),               // 16: millstream.v1.TopicDeletion
+	(*PendingRetention)(nil),            // 17: millstream.v1.PendingRetention
+	nil,                                 // 18: millstream.v1.PreviewRetentionRequest.SetEntry
 }
 var file_millstream_v1_monitoring_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.DescribeHealthResponse.status:type_name -> millstream.v1.HealthStatus
@@ -1077,17 +1371,22 @@ var file_millstream_v1_monitoring_service_proto_depIdxs = []int32{
 	4,  // 8: millstream.v1.BrokerUsage.traffic:type_name -> millstream.v1.Traffic
 	13, // 9: millstream.v1.BrokerUsage.history:type_name -> millstream.v1.TrafficSample
 	4,  // 10: millstream.v1.TrafficSample.traffic:type_name -> millstream.v1.Traffic
-	1,  // 11: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
-	5,  // 12: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
-	10, // 13: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
-	2,  // 14: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
-	6,  // 15: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
-	11, // 16: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	18, // 11: millstream.v1.PreviewRetentionRequest.set:type_name -> millstream.v1.PreviewRetentionRequest.SetEntry
+	16, // 12: millstream.v1.PreviewRetentionResponse.topics:type_name -> millstream.v1.TopicDeletion
+	17, // 13: millstream.v1.PreviewRetentionResponse.pending:type_name -> millstream.v1.PendingRetention
+	1,  // 14: millstream.v1.MonitoringService.DescribeHealth:input_type -> millstream.v1.DescribeHealthRequest
+	5,  // 15: millstream.v1.MonitoringService.DescribeTopicUsage:input_type -> millstream.v1.DescribeTopicUsageRequest
+	10, // 16: millstream.v1.MonitoringService.DescribeBrokerUsage:input_type -> millstream.v1.DescribeBrokerUsageRequest
+	14, // 17: millstream.v1.MonitoringService.PreviewRetention:input_type -> millstream.v1.PreviewRetentionRequest
+	2,  // 18: millstream.v1.MonitoringService.DescribeHealth:output_type -> millstream.v1.DescribeHealthResponse
+	6,  // 19: millstream.v1.MonitoringService.DescribeTopicUsage:output_type -> millstream.v1.DescribeTopicUsageResponse
+	11, // 20: millstream.v1.MonitoringService.DescribeBrokerUsage:output_type -> millstream.v1.DescribeBrokerUsageResponse
+	15, // 21: millstream.v1.MonitoringService.PreviewRetention:output_type -> millstream.v1.PreviewRetentionResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_monitoring_service_proto_init() }
@@ -1103,7 +1402,7 @@ func file_millstream_v1_monitoring_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_monitoring_service_proto_rawDesc), len(file_millstream_v1_monitoring_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   13,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

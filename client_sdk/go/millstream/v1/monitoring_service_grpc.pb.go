@@ -24,6 +24,7 @@ const (
 	MonitoringService_DescribeHealth_FullMethodName      = "/millstream.v1.MonitoringService/DescribeHealth"
 	MonitoringService_DescribeTopicUsage_FullMethodName  = "/millstream.v1.MonitoringService/DescribeTopicUsage"
 	MonitoringService_DescribeBrokerUsage_FullMethodName = "/millstream.v1.MonitoringService/DescribeBrokerUsage"
+	MonitoringService_PreviewRetention_FullMethodName    = "/millstream.v1.MonitoringService/PreviewRetention"
 )
 
 // MonitoringServiceClient is the client API for MonitoringService service.
@@ -41,6 +42,9 @@ type MonitoringServiceClient interface {
 	DescribeTopicUsage(ctx context.Context, in *DescribeTopicUsageRequest, opts ...grpc.CallOption) (*DescribeTopicUsageResponse, error)
 	// Describes the disk and the recent traffic of every broker.
 	DescribeBrokerUsage(ctx context.Context, in *DescribeBrokerUsageRequest, opts ...grpc.CallOption) (*DescribeBrokerUsageResponse, error)
+	// Estimates how many records retention would delete after a change of a topic's settings, or after
+	// `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+	PreviewRetention(ctx context.Context, in *PreviewRetentionRequest, opts ...grpc.CallOption) (*PreviewRetentionResponse, error)
 }
 
 type monitoringServiceClient struct {
@@ -81,6 +85,16 @@ func (c *monitoringServiceClient) DescribeBrokerUsage(ctx context.Context, in *D
 	return out, nil
 }
 
+func (c *monitoringServiceClient) PreviewRetention(ctx context.Context, in *PreviewRetentionRequest, opts ...grpc.CallOption) (*PreviewRetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewRetentionResponse)
+	err := c.cc.Invoke(ctx, MonitoringService_PreviewRetention_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MonitoringServiceServer is the server API for MonitoringService service.
 // All implementations must embed UnimplementedMonitoringServiceServer
 // for forward compatibility.
@@ -96,6 +110,9 @@ type MonitoringServiceServer interface {
 	DescribeTopicUsage(context.Context, *DescribeTopicUsageRequest) (*DescribeTopicUsageResponse, error)
 	// Describes the disk and the recent traffic of every broker.
 	DescribeBrokerUsage(context.Context, *DescribeBrokerUsageRequest) (*DescribeBrokerUsageResponse, error)
+	// Estimates how many records retention would delete after a change of a topic's settings, or after
+	// `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+	PreviewRetention(context.Context, *PreviewRetentionRequest) (*PreviewRetentionResponse, error)
 	mustEmbedUnimplementedMonitoringServiceServer()
 }
 
@@ -114,6 +131,9 @@ func (UnimplementedMonitoringServiceServer) DescribeTopicUsage(context.Context, 
 }
 func (UnimplementedMonitoringServiceServer) DescribeBrokerUsage(context.Context, *DescribeBrokerUsageRequest) (*DescribeBrokerUsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeBrokerUsage not implemented")
+}
+func (UnimplementedMonitoringServiceServer) PreviewRetention(context.Context, *PreviewRetentionRequest) (*PreviewRetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewRetention not implemented")
 }
 func (UnimplementedMonitoringServiceServer) mustEmbedUnimplementedMonitoringServiceServer() {}
 func (UnimplementedMonitoringServiceServer) testEmbeddedByValue()                           {}
@@ -190,6 +210,24 @@ func _MonitoringService_DescribeBrokerUsage_Handler(srv interface{}, ctx context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _MonitoringService_PreviewRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MonitoringServiceServer).PreviewRetention(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MonitoringService_PreviewRetention_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MonitoringServiceServer).PreviewRetention(ctx, req.(*PreviewRetentionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // MonitoringService_ServiceDesc is the grpc.ServiceDesc for MonitoringService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -208,6 +246,10 @@ var MonitoringService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeBrokerUsage",
 			Handler:    _MonitoringService_DescribeBrokerUsage_Handler,
+		},
+		{
+			MethodName: "PreviewRetention",
+			Handler:    _MonitoringService_PreviewRetention_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -18,6 +18,7 @@ from millstream._admin.monitoring_types import (
     BrokerUsage,
     ClusterHealth,
     LagReport,
+    RetentionPreview,
     TopicUsageReport,
 )
 from millstream._admin.operation import Operation, RequestSession
@@ -280,6 +281,23 @@ class AsyncAdmin:
         The default is all live brokers and all topics.
         """
         return await _log_dirs.describe_log_dirs(self._operation(), node_ids, topics)
+
+    async def preview_retention(
+        self, topic: str = "", changes: Mapping[str, object | None] | None = None
+    ) -> RetentionPreview:
+        """Estimate what retention would delete after ``alter_configs({topic: changes})``.
+
+        Without arguments, preview the lower defaults that await ``confirm_retention``.
+        """
+        return await _topics.preview_retention(self._operation(), topic, changes or {})
+
+    async def confirm_retention(self, settings: Mapping[str, int]) -> None:
+        """Apply the lower defaults with which the nodes were started, and so delete records.
+
+        An example is ``{"log.retention.ms": 86_400_000}``. Raises InvalidConfigError if the nodes
+        have other values.
+        """
+        await _topics.confirm_retention(self._operation(), settings)
 
     async def describe_health(self) -> ClusterHealth:
         """Return the problems of the cluster, by the rules of ``millstream cluster health``."""

@@ -143,3 +143,34 @@ class LagReport:
     groups: tuple[GroupLag, ...]
     history_interval_ms: int
     failures: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TopicDeletion:
+    """An estimate of what a lower retention deletes from a topic immediately.
+
+    The figures lack ``missing_partition_count`` partitions, which no leader reported.
+    """
+
+    topic: str
+    record_count: int
+    size_bytes: int
+    missing_partition_count: int
+
+
+@dataclass(frozen=True, slots=True)
+class PendingRetention:
+    """A node setting whose lower value awaits confirmation. The value -1 means no limit."""
+
+    setting: str
+    applied: int
+    configured: int
+
+
+@dataclass(frozen=True, slots=True)
+class RetentionPreview:
+    """The topics whose retention a change lowers, except those that ACLs hide from the caller."""
+
+    topics: tuple[TopicDeletion, ...]
+    pending: tuple[PendingRetention, ...]
+    hidden_topic_count: int

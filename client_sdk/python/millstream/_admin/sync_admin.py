@@ -66,6 +66,8 @@ class Admin:
     wait_for_topics = blocking(AsyncAdmin.wait_for_topics)
     describe_configs = blocking(AsyncAdmin.describe_configs)
     alter_configs = blocking(AsyncAdmin.alter_configs)
+    preview_retention = blocking(AsyncAdmin.preview_retention)
+    confirm_retention = blocking(AsyncAdmin.confirm_retention)
 
     describe_cluster = blocking(AsyncAdmin.describe_cluster)
     describe_quorum = blocking(AsyncAdmin.describe_quorum)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
+from millstream._admin.monitoring_types import PendingRetention, RetentionPreview, TopicDeletion
 from millstream._admin.operation import Operation, for_each
 from millstream._admin.types import (
     ConfigValue,
@@ -11,6 +12,7 @@ from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
 from millstream._errors import UnknownTopicError
 from millstream.v1 import metadata_service_pb2 as pb
+from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 
 LINEARIZABLE = pb.ReadConsistency(linearizable=True)
 _PAGE_SIZE = 1_000
@@ -136,6 +138,36 @@ async def describe_configs(
         }
 
     return dict(await for_each(names, describe))
+
+
+async def preview_retention(
+    operation: Operation, topic: str, changes: Mapping[str, object | None]
+) -> RetentionPreview:
+    """Estimate what a change of a topic's settings, or the pending defaults, would delete."""
+    request = monitoring_pb.PreviewRetentionRequest(
+        topic=topic,
+        set={key: _config_text(value) for key, value in changes.items() if value is not None},
+        unset=[key for key, value in changes.items() if value is None],
+    )
+    response = await operation.call(methods.PREVIEW_RETENTION, request)
+    return RetentionPreview(
+        tuple(
+            TopicDeletion(
+                lost.topic, lost.record_count, lost.size_bytes, lost.missing_partition_count
+            )
+            for lost in response.topics
+        ),
+        tuple(
+            PendingRetention(change.setting, change.applied, change.configured)
+            for change in response.pending
+        ),
+        response.hidden_topic_count,
+    )
+
+
+async def confirm_retention(operation: Operation, settings: Mapping[str, int]) -> None:
+    """Apply the lower default retention of the nodes."""
+    await operation.call(methods.CONFIRM_RETENTION, pb.ConfirmRetentionRequest(settings=settings))
 
 
 async def alter_configs(

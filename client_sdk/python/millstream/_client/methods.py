@@ -115,6 +115,11 @@ CREATE_PARTITIONS = Method(
 DESCRIBE_CONFIGS = Method(
     _metadata("DescribeConfigs"), metadata.DescribeConfigsRequest, metadata.DescribeConfigsResponse
 )
+CONFIRM_RETENTION = Method(
+    _metadata("ConfirmRetention"),
+    metadata.ConfirmRetentionRequest,
+    metadata.ConfirmRetentionResponse,
+)
 ALTER_CONFIGS = Method(
     _metadata("AlterConfigs"), metadata.AlterConfigsRequest, metadata.AlterConfigsResponse
 )
@@ -226,6 +231,11 @@ DESCRIBE_HEALTH = Method(
     _monitoring("DescribeHealth"),
     monitoring.DescribeHealthRequest,
     monitoring.DescribeHealthResponse,
+)
+PREVIEW_RETENTION = Method(
+    _monitoring("PreviewRetention"),
+    monitoring.PreviewRetentionRequest,
+    monitoring.PreviewRetentionResponse,
 )
 DESCRIBE_TOPIC_USAGE = Method(
     _monitoring("DescribeTopicUsage"),

@@ -139,6 +139,11 @@ class MetadataServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerResponse.FromString,
                 _registered_method=True)
+        self.ConfirmRetention = channel.unary_unary(
+                '/millstream.v1.MetadataService/ConfirmRetention',
+                request_serializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.FromString,
+                _registered_method=True)
 
 
 class MetadataServiceServicer(object):
@@ -295,6 +300,15 @@ class MetadataServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ConfirmRetention(self, request, context):
+        """Applies the lower default retention with which the nodes were started, and so deletes records.
+        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+        UNSUPPORTED below metadata version 6.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MetadataServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -397,6 +411,11 @@ def add_MetadataServiceServicer_to_server(servicer, server):
                     servicer.DrainBroker,
                     request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerResponse.SerializeToString,
+            ),
+            'ConfirmRetention': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfirmRetention,
+                    request_deserializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -944,6 +963,33 @@ class MetadataService(object):
             '/millstream.v1.MetadataService/DrainBroker',
             millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerRequest.SerializeToString,
             millstream_dot_v1_dot_metadata__service__pb2.DrainBrokerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ConfirmRetention(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.MetadataService/ConfirmRetention',
+            millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionRequest.SerializeToString,
+            millstream_dot_v1_dot_metadata__service__pb2.ConfirmRetentionResponse.FromString,
             options,
             channel_credentials,
             insecure,

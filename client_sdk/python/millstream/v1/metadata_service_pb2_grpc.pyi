@@ -89,6 +89,11 @@ class MetadataServiceStub:
     """
     DrainBroker: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DrainBrokerRequest, _metadata_service_pb2.DrainBrokerResponse]
     """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
+    ConfirmRetention: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.ConfirmRetentionRequest, _metadata_service_pb2.ConfirmRetentionResponse]
+    """Applies the lower default retention with which the nodes were started, and so deletes records.
+    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+    UNSUPPORTED below metadata version 6.
+    """
 
 @_typing.type_check_only
 class MetadataServiceAsyncStub(MetadataServiceStub):
@@ -151,6 +156,11 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     """
     DrainBroker: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DrainBrokerRequest, _metadata_service_pb2.DrainBrokerResponse]  # type: ignore[assignment]
     """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
+    ConfirmRetention: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.ConfirmRetentionRequest, _metadata_service_pb2.ConfirmRetentionResponse]  # type: ignore[assignment]
+    """Applies the lower default retention with which the nodes were started, and so deletes records.
+    `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+    UNSUPPORTED below metadata version 6.
+    """
 
 class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
     """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
@@ -330,5 +340,16 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DrainBrokerResponse, _abc.Awaitable[_metadata_service_pb2.DrainBrokerResponse]]:
         """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
+
+    @_abc_1.abstractmethod
+    def ConfirmRetention(
+        self,
+        request: _metadata_service_pb2.ConfirmRetentionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_metadata_service_pb2.ConfirmRetentionResponse, _abc.Awaitable[_metadata_service_pb2.ConfirmRetentionResponse]]:
+        """Applies the lower default retention with which the nodes were started, and so deletes records.
+        `MonitoringService.PreviewRetention` returns the values. Fails with INVALID_CONFIG if the nodes have other values, and with
+        UNSUPPORTED below metadata version 6.
+        """
 
 def add_MetadataServiceServicer_to_server(servicer: MetadataServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -494,3 +494,155 @@ class TrafficSample(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TrafficSample: _TypeAlias = TrafficSample  # noqa: Y015
+
+@_typing.final
+class PreviewRetentionRequest(_message.Message):
+    """The change to preview."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class SetEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    SET_FIELD_NUMBER: _builtins.int
+    UNSET_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Name of the topic whose settings would change. Empty: preview the defaults that await confirmation."""
+    @_builtins.property
+    def set(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The settings of the topic to set, as in `AlterConfigsRequest`."""
+
+    @_builtins.property
+    def unset(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The settings of the topic to reset to their defaults."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        set: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        unset: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["set", b"set", "topic", b"topic", "unset", b"unset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewRetentionRequest: _TypeAlias = PreviewRetentionRequest  # noqa: Y015
+
+@_typing.final
+class PreviewRetentionResponse(_message.Message):
+    """The effect of a change on the stored records."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: _builtins.int
+    PENDING_FIELD_NUMBER: _builtins.int
+    HIDDEN_TOPIC_COUNT_FIELD_NUMBER: _builtins.int
+    hidden_topic_count: _builtins.int
+    """Number of further topics whose retention the change lowers, but that the caller may not describe."""
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicDeletion]:
+        """The topics whose retention the change lowers and that the caller may describe, sorted by name."""
+
+    @_builtins.property
+    def pending(self) -> _containers.RepeatedCompositeFieldContainer[Global___PendingRetention]:
+        """The defaults that await confirmation. Empty if the request names a topic."""
+
+    def __init__(
+        self,
+        *,
+        topics: _abc.Iterable[Global___TopicDeletion] | None = ...,
+        pending: _abc.Iterable[Global___PendingRetention] | None = ...,
+        hidden_topic_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hidden_topic_count", b"hidden_topic_count", "pending", b"pending", "topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewRetentionResponse: _TypeAlias = PreviewRetentionResponse  # noqa: Y015
+
+@_typing.final
+class TopicDeletion(_message.Message):
+    """An estimate of the records that a lower retention deletes from a topic immediately."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    RECORD_COUNT_FIELD_NUMBER: _builtins.int
+    SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    MISSING_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Name of the topic."""
+    record_count: _builtins.int
+    """Number of offsets. A compacted topic has fewer records."""
+    size_bytes: _builtins.int
+    """Bytes of one replica of each partition."""
+    missing_partition_count: _builtins.int
+    """Number of partitions that the figures lack, because no leader reported them."""
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        record_count: _builtins.int = ...,
+        size_bytes: _builtins.int = ...,
+        missing_partition_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing_partition_count", b"missing_partition_count", "record_count", b"record_count", "size_bytes", b"size_bytes", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicDeletion: _TypeAlias = TopicDeletion  # noqa: Y015
+
+@_typing.final
+class PendingRetention(_message.Message):
+    """A default that is lower on the nodes than the value that the cluster applies."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SETTING_FIELD_NUMBER: _builtins.int
+    APPLIED_FIELD_NUMBER: _builtins.int
+    CONFIGURED_FIELD_NUMBER: _builtins.int
+    setting: _builtins.str
+    """Name of the node setting, such as `log.retention.ms`."""
+    applied: _builtins.int
+    """The value that applies. -1: no limit."""
+    configured: _builtins.int
+    """The highest value on any node, which applies after the confirmation."""
+    def __init__(
+        self,
+        *,
+        setting: _builtins.str = ...,
+        applied: _builtins.int = ...,
+        configured: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied", b"applied", "configured", b"configured", "setting", b"setting"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PendingRetention: _TypeAlias = PendingRetention  # noqa: Y015

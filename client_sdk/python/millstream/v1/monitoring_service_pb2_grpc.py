@@ -52,6 +52,11 @@ class MonitoringServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.FromString,
                 _registered_method=True)
+        self.PreviewRetention = channel.unary_unary(
+                '/millstream.v1.MonitoringService/PreviewRetention',
+                request_serializer=millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionResponse.FromString,
+                _registered_method=True)
 
 
 class MonitoringServiceServicer(object):
@@ -82,6 +87,14 @@ class MonitoringServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PreviewRetention(self, request, context):
+        """Estimates how many records retention would delete after a change of a topic's settings, or after
+        `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_MonitoringServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -99,6 +112,11 @@ def add_MonitoringServiceServicer_to_server(servicer, server):
                     servicer.DescribeBrokerUsage,
                     request_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.SerializeToString,
+            ),
+            'PreviewRetention': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewRetention,
+                    request_deserializer=millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -185,6 +203,33 @@ class MonitoringService(object):
             '/millstream.v1.MonitoringService/DescribeBrokerUsage',
             millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageRequest.SerializeToString,
             millstream_dot_v1_dot_monitoring__service__pb2.DescribeBrokerUsageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewRetention(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream.v1.MonitoringService/PreviewRetention',
+            millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionRequest.SerializeToString,
+            millstream_dot_v1_dot_monitoring__service__pb2.PreviewRetentionResponse.FromString,
             options,
             channel_credentials,
             insecure,

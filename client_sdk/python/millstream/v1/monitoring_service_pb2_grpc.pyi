@@ -44,6 +44,10 @@ class MonitoringServiceStub:
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]
     """Describes the disk and the recent traffic of every broker."""
+    PreviewRetention: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.PreviewRetentionRequest, _monitoring_service_pb2.PreviewRetentionResponse]
+    """Estimates how many records retention would delete after a change of a topic's settings, or after
+    `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+    """
 
 @_typing.type_check_only
 class MonitoringServiceAsyncStub(MonitoringServiceStub):
@@ -61,6 +65,10 @@ class MonitoringServiceAsyncStub(MonitoringServiceStub):
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]  # type: ignore[assignment]
     """Describes the disk and the recent traffic of every broker."""
+    PreviewRetention: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.PreviewRetentionRequest, _monitoring_service_pb2.PreviewRetentionResponse]  # type: ignore[assignment]
+    """Estimates how many records retention would delete after a change of a topic's settings, or after
+    `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+    """
 
 class MonitoringServiceServicer(metaclass=_abc_1.ABCMeta):
     """Describes the whole cluster in one call. Every broker serves it, and collects the data from the other brokers. A broker that does
@@ -93,5 +101,15 @@ class MonitoringServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_monitoring_service_pb2.DescribeBrokerUsageResponse, _abc.Awaitable[_monitoring_service_pb2.DescribeBrokerUsageResponse]]:
         """Describes the disk and the recent traffic of every broker."""
+
+    @_abc_1.abstractmethod
+    def PreviewRetention(
+        self,
+        request: _monitoring_service_pb2.PreviewRetentionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_monitoring_service_pb2.PreviewRetentionResponse, _abc.Awaitable[_monitoring_service_pb2.PreviewRetentionResponse]]:
+        """Estimates how many records retention would delete after a change of a topic's settings, or after
+        `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+        """
 
 def add_MonitoringServiceServicer_to_server(servicer: MonitoringServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -229,6 +229,7 @@ class NodeHeartbeat(_message.Message):
     SHUTTING_DOWN_FIELD_NUMBER: _builtins.int
     LOG_DIR_OFFLINE_FIELD_NUMBER: _builtins.int
     DISK_REFUSES_FIELD_NUMBER: _builtins.int
+    RETENTION_FIELD_NUMBER: _builtins.int
     node_epoch: _builtins.int
     """Epoch of the node."""
     sequence: _builtins.int
@@ -241,6 +242,10 @@ class NodeHeartbeat(_message.Message):
     """True if the node's log directory has failed. The node leads no partition until it registers again."""
     disk_refuses: _builtins.bool
     """True while the node's disk rejects appends because it is full or read-only. Other in-sync replicas take over its leaderships."""
+    @_builtins.property
+    def retention(self) -> _metadata_command_pb2.RetentionReport:
+        """The node's default retention. Set only while the cluster has metadata version 6 and the node's image lacks this report."""
+
     def __init__(
         self,
         *,
@@ -250,10 +255,11 @@ class NodeHeartbeat(_message.Message):
         shutting_down: _builtins.bool = ...,
         log_dir_offline: _builtins.bool = ...,
         disk_refuses: _builtins.bool = ...,
+        retention: _metadata_command_pb2.RetentionReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["retention", b"retention"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_refuses", b"disk_refuses", "log_dir_offline", b"log_dir_offline", "node_epoch", b"node_epoch", "retention", b"retention", "sequence", b"sequence", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -433,6 +439,7 @@ class ExecuteRequest(_message.Message):
     CREATE_ASSIGNED_PARTITIONS_FIELD_NUMBER: _builtins.int
     ALTER_SECURITY_FIELD_NUMBER: _builtins.int
     OPEN_OWNED_SESSION_FIELD_NUMBER: _builtins.int
+    CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -517,6 +524,10 @@ class ExecuteRequest(_message.Message):
     def open_owned_session(self) -> Global___OpenOwnedSession:
         """Opens a request session for a client to which ACLs apply. The response is `open_request_session`."""
 
+    @_builtins.property
+    def confirm_retention(self) -> _metadata_service_pb2.ConfirmRetentionRequest:
+        """See `millstream.v1.MetadataService`. The response has only a version."""
+
     def __init__(
         self,
         *,
@@ -541,12 +552,13 @@ class ExecuteRequest(_message.Message):
         create_assigned_partitions: Global___CreateAssignedPartitions | None = ...,
         alter_security: Global___AlterSecurity | None = ...,
         open_owned_session: Global___OpenOwnedSession | None = ...,
+        confirm_retention: _metadata_service_pb2.ConfirmRetentionRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 

@@ -135,6 +135,8 @@ class MetadataCommand(_message.Message):
     RAISE_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     CHANGE_SECURITY_FIELD_NUMBER: _builtins.int
     SET_NODE_LISTENERS_FIELD_NUMBER: _builtins.int
+    REPORT_RETENTION_FIELD_NUMBER: _builtins.int
+    CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -235,6 +237,14 @@ class MetadataCommand(_message.Message):
     def set_node_listeners(self) -> Global___SetNodeListeners:
         """See `SetNodeListeners`."""
 
+    @_builtins.property
+    def report_retention(self) -> Global___RetentionReport:
+        """See `RetentionReport`."""
+
+    @_builtins.property
+    def confirm_retention(self) -> Global___ConfirmRetention:
+        """See `ConfirmRetention`."""
+
     def __init__(
         self,
         *,
@@ -263,12 +273,14 @@ class MetadataCommand(_message.Message):
         raise_metadata_version: Global___RaiseMetadataVersion | None = ...,
         change_security: Global___ChangeSecurity | None = ...,
         set_node_listeners: Global___SetNodeListeners | None = ...,
+        report_retention: Global___RetentionReport | None = ...,
+        confirm_retention: Global___ConfirmRetention | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1361,6 +1373,8 @@ class ImageSnapshot(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     REASSIGNMENT_BYTES_PER_S_FIELD_NUMBER: _builtins.int
     SECURITY_FIELD_NUMBER: _builtins.int
+    REMEMBERED_RETENTION_FIELD_NUMBER: _builtins.int
+    RETENTION_REPORTS_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1399,6 +1413,14 @@ class ImageSnapshot(_message.Message):
     def security(self) -> Global___ChangeSecurity:
         """All credentials, ACLs and quotas, as the change that adds them. Unset if there are none."""
 
+    @_builtins.property
+    def remembered_retention(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionSetting]:
+        """The default retention that the cluster applies, sorted by name."""
+
+    @_builtins.property
+    def retention_reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionReport]:
+        """The last report of each node, by id."""
+
     def __init__(
         self,
         *,
@@ -1416,10 +1438,12 @@ class ImageSnapshot(_message.Message):
         topics: _abc.Iterable[Global___TopicRecord] | None = ...,
         reassignment_bytes_per_s: _builtins.int = ...,
         security: Global___ChangeSecurity | None = ...,
+        remembered_retention: _abc.Iterable[Global___RetentionSetting] | None = ...,
+        retention_reports: _abc.Iterable[Global___RetentionReport] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2000,3 +2024,85 @@ class QuotaRecord(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___QuotaRecord: _TypeAlias = QuotaRecord  # noqa: Y015
+
+@_typing.final
+class RetentionSetting(_message.Message):
+    """A node setting that limits how long data is kept, such as `log.retention.ms`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Name of the setting."""
+    value: _builtins.int
+    """The limit. -1: no limit."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        value: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RetentionSetting: _TypeAlias = RetentionSetting  # noqa: Y015
+
+@_typing.final
+class RetentionReport(_message.Message):
+    """Stores the default retention with which a node was started. Requires metadata version 6."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    HAS_OVERDUE_RECORDS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.int
+    """Node id."""
+    has_overdue_records: _builtins.bool
+    """True if the broker was started without `log.retention.ms`, and has records that the built-in value would have deleted earlier."""
+    @_builtins.property
+    def settings(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionSetting]:
+        """The settings of the node's roles, sorted by name."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int = ...,
+        settings: _abc.Iterable[Global___RetentionSetting] | None = ...,
+        has_overdue_records: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_overdue_records", b"has_overdue_records", "node_id", b"node_id", "settings", b"settings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RetentionReport: _TypeAlias = RetentionReport  # noqa: Y015
+
+@_typing.final
+class ConfirmRetention(_message.Message):
+    """Lowers the cluster's default retention to that of its nodes. Requires metadata version 6."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def settings(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionSetting]:
+        """The new values. Each must be the highest that any node has reported."""
+
+    def __init__(
+        self,
+        *,
+        settings: _abc.Iterable[Global___RetentionSetting] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConfirmRetention: _TypeAlias = ConfirmRetention  # noqa: Y015

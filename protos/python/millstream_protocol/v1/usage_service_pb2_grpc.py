@@ -50,6 +50,11 @@ class UsageServiceStub(object):
                 request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
                 _registered_method=True)
+        self.GetExpiredRecords = channel.unary_unary(
+                '/millstream_server.v1.UsageService/GetExpiredRecords',
+                request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.FromString,
+                _registered_method=True)
 
 
 class UsageServiceServicer(object):
@@ -77,6 +82,13 @@ class UsageServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetExpiredRecords(self, request, context):
+        """Returns how much other retention limits would delete from the partitions that the broker leads.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_UsageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -94,6 +106,11 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     servicer.GetTransactionAges,
                     request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.SerializeToString,
+            ),
+            'GetExpiredRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetExpiredRecords,
+                    request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -178,6 +195,33 @@ class UsageService(object):
             '/millstream_server.v1.UsageService/GetTransactionAges',
             millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesRequest.SerializeToString,
             millstream__server_dot_v1_dot_usage__service__pb2.GetTransactionAgesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetExpiredRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.UsageService/GetExpiredRecords',
+            millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.SerializeToString,
+            millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,8 @@ class UsageServiceStub:
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    GetExpiredRecords: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]
+    """Returns how much other retention limits would delete from the partitions that the broker leads."""
 
 @_typing.type_check_only
 class UsageServiceAsyncStub(UsageServiceStub):
@@ -51,6 +53,8 @@ class UsageServiceAsyncStub(UsageServiceStub):
     """Returns the broker's replicas, and its share of the traffic of their topics."""
     GetTransactionAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetTransactionAgesRequest, _usage_service_pb2.GetTransactionAgesResponse]  # type: ignore[assignment]
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+    GetExpiredRecords: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]  # type: ignore[assignment]
+    """Returns how much other retention limits would delete from the partitions that the broker leads."""
 
 class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it."""
@@ -78,5 +82,13 @@ class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_usage_service_pb2.GetTransactionAgesResponse, _abc.Awaitable[_usage_service_pb2.GetTransactionAgesResponse]]:
         """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
+
+    @_abc_1.abstractmethod
+    def GetExpiredRecords(
+        self,
+        request: _usage_service_pb2.GetExpiredRecordsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_usage_service_pb2.GetExpiredRecordsResponse, _abc.Awaitable[_usage_service_pb2.GetExpiredRecordsResponse]]:
+        """Returns how much other retention limits would delete from the partitions that the broker leads."""
 
 def add_UsageServiceServicer_to_server(servicer: UsageServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

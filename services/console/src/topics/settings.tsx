@@ -4,8 +4,8 @@ import { type ConfigEntry, ConfigSource } from "@millstream/v1/metadata_service_
 import { useQuery } from "@tanstack/react-query";
 import { Pencil } from "lucide-react";
 import { useState } from "react";
-import { metadata, visible } from "../api/clients";
-import { bytes, duration } from "../text/numbers";
+import { metadata, monitoring, visible } from "../api/clients";
+import { bytes, counted, duration } from "../text/numbers";
 import { Button } from "../ui/button";
 import { FormDialog } from "../ui/dialog";
 import { Input } from "../ui/fields";
@@ -111,12 +111,15 @@ function SettingDialog({
   const [value, setValue] = useState(entry.value);
   const [inherits, setInherits] = useState(false);
   const isDestructive = DESTRUCTIVE.test(key);
+  const change = inherits ? { topic, unset: [key] } : { topic, set: { [key]: value.trim() } };
+  const preview = useQuery({
+    queryKey: ["retention", change],
+    queryFn: ({ signal }) => monitoring.previewRetention(change, { signal }),
+    enabled: key.startsWith("retention.") && (inherits || /^\d+$/.test(value.trim())),
+  });
+  const lost = preview.data?.topics[0];
   async function save() {
-    await visible(
-      metadata.alterConfigs(
-        inherits ? { topic, unset: [key] } : { topic, set: { [key]: value.trim() } },
-      ),
-    );
+    await visible(metadata.alterConfigs(change));
     return `Changed ${key} of ${topic}.`;
   }
   return (
@@ -145,6 +148,8 @@ function SettingDialog({
       {isDestructive && (
         <Notice tone="warning">
           This setting decides which records are kept. Deleted records cannot be restored.
+          {!!lost?.recordCount &&
+            ` This value deletes ${lost.missingPartitionCount ? "at least" : "about"} ${counted(lost.recordCount, "record")} (${bytes(lost.sizeBytes)}) now.`}
         </Notice>
       )}
     </FormDialog>

@@ -28,8 +28,7 @@ def log_config(
     in the internal topics never expire, because they fence former coordinators (invariant 28,
     shard ownership).
     """
-    retention_ms = _limit(settings, settings.retention_ms)
-    retention_bytes = _limit(settings, settings.retention_bytes)
+    retention_ms, retention_bytes = settings.retention_limits
     segment_bytes, segment_ms = max(settings.segment_bytes, _SEGMENT_BYTES_MIN), settings.segment_ms
     if retention_bytes is not None:
         segment_bytes = min(segment_bytes, excess_bytes_max(retention_bytes))
@@ -62,7 +61,3 @@ def log_config(
         tombstone_retention_ms=settings.delete_retention_ms,
         producer_expiry_ms=_NEVER_MS if topic.internal else defaults.producer_expiry_ms,
     )
-
-
-def _limit(settings: TopicSettings, value: int) -> int | None:
-    return value if settings.cleanup_delete and value >= 0 else None

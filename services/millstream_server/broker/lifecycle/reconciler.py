@@ -76,9 +76,11 @@ class Reconciler:
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
         self._orphans_reported = False
+        self._default_retention = self._context.cluster.retention.topic_configs
 
     def image_changed(self, delta: Delta) -> None:
         """Queue the partitions that a delta affects. The cluster calls this for every new image."""
+        self.follow_default_retention()
         touched = set(delta.changed_partitions)
         if self._node_id in delta.changed_node_ids:
             for topic, state in delta.image.partitions_of_node(self._node_id):
@@ -94,6 +96,21 @@ class Reconciler:
             else:
                 self._removed.append(topic)
         self._changed.update(dict.fromkeys(sorted(touched)))
+        self._wake.set()
+
+    def follow_default_retention(self) -> None:
+        """Reconfigure the logs if the default retention has changed. Open logs change immediately,
+        so that the next retention check cannot use a lower value."""
+        retention = self._context.cluster.retention.topic_configs
+        if retention == self._default_retention:
+            return
+        self._default_retention = retention
+        for topic, state in self.image.partitions_of_node(self._node_id):
+            key = (topic.topic_id, state.number)
+            if (replica := self._replicas.by_key.get(key)) is not None:
+                self._configure(replica, topic)
+            else:  # The log may be opening with the former value.
+                self._changed[key] = None
         self._wake.set()
 
     def _log_failed(self, replica: Replica) -> None:
@@ -294,7 +311,8 @@ class Reconciler:
         return await self._open(topic, state)
 
     def _settings(self, topic: TopicState) -> TopicSettings:
-        return settings(topic.configs, self._context.config.topic_defaults)
+        defaults = {**self._context.config.topic_defaults, **self._default_retention}
+        return settings(topic.configs, defaults)
 
     def _log_config(self, topic: TopicState, state: PartitionState) -> LogConfig:
         return log_config(self._context.config.log_defaults, self._settings(topic), topic, state)

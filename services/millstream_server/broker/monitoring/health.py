@@ -11,6 +11,7 @@ from millstream_server.cluster.health_rules import (
     ClusterFacts,
     NodeFacts,
     PartitionFacts,
+    RetentionFacts,
     Severity,
     find_problems,
     worst,
@@ -30,6 +31,7 @@ def cluster_facts(
     disks: Mapping[int, DescribeLogDirsResponse],
     silent_broker_ids: Collection[int],
     transaction_ages_ms: Mapping[tuple[bytes, int], int],
+    overdue_broker_ids: Collection[int],
 ) -> ClusterFacts:
     """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
     return ClusterFacts(
@@ -60,6 +62,11 @@ def cluster_facts(
         },
         silent_broker_ids=silent_broker_ids,
         voter_ids=[one.node_id for one in quorum.nodes],
+        retention=[
+            RetentionFacts(name, applied, image.retention.configured(name))
+            for name, applied in image.retention.applied().items()
+        ],
+        overdue_broker_ids=overdue_broker_ids,
     )
 
 

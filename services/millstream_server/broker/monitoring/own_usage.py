@@ -1,11 +1,13 @@
 """`UsageService`: reports this broker's own figures to the broker that collects them."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from itertools import starmap
 
 from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
+from millstream_server.broker.replicas.expired_records import measure_expired
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -54,18 +56,15 @@ class OwnUsage:
                 traffic=self._traffic.recent(context.clock.monotonic_ms()).total(),
                 history=self._traffic.samples,
             )
-        return pb.GetBrokerUsageResponse(usage=usage)
+        overdue = context.cluster.retention.report.has_overdue_records
+        return pb.GetBrokerUsageResponse(usage=usage, has_overdue_records=overdue)
 
     async def get_replica_usage(
         self, request: pb.GetReplicaUsageRequest, caller: Caller
     ) -> pb.GetReplicaUsageResponse:
         """Return the replicas of the requested topics."""
         wanted, clock = set(request.topic_ids), self._context.clock
-        deadline_ms = clock.monotonic_ms() + _OPENING_MS
-        while not self._has_opened(wanted, request.min_version):
-            if clock.monotonic_ms() >= deadline_ms:
-                break
-            await asyncio.sleep(_POLL_S)
+        await self._wait_until_opened(wanted, request.min_version)
         traffic = self._traffic.recent(clock.monotonic_ms())
         response = pb.GetReplicaUsageResponse()
         topics: dict[bytes, pb.HostedTopic] = {}
@@ -88,6 +87,44 @@ class OwnUsage:
             if (age_ms := replica.transaction_age_ms(now_ms)) is not None:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
         return response
+
+    async def get_expired_records(
+        self, request: pb.GetExpiredRecordsRequest, caller: Caller
+    ) -> pb.GetExpiredRecordsResponse:
+        """Return what the requested limits would delete from each led partition."""
+        wanted = {limits.topic_id: limits for limits in request.topics}
+        await self._wait_until_opened(wanted, 0)
+        response = pb.GetExpiredRecordsResponse()
+
+        async def measure(replica: Replica, limits: pb.TopicLimits) -> None:
+            expired = await measure_expired(
+                self._replicas,
+                replica.log,
+                limits.retention_ms if limits.HasField("retention_ms") else None,
+                limits.retention_bytes if limits.HasField("retention_bytes") else None,
+                self._context.clock.wall_ms(),
+            )
+            if expired is not None:
+                response.partitions.add(
+                    topic_id=limits.topic_id, partition=replica.state.number, **expired._asdict()
+                )
+
+        led = [
+            (replica, wanted[topic_id])
+            for (topic_id, _), replica in self._replicas.by_key.items()
+            if topic_id in wanted and replica.state.leading
+        ]
+        for first in range(0, len(led), PARTITIONS_PER_STEP):
+            await asyncio.gather(*starmap(measure, led[first : first + PARTITIONS_PER_STEP]))
+        return response
+
+    async def _wait_until_opened(self, topic_ids: Collection[bytes], version: int) -> None:
+        clock = self._context.clock
+        deadline_ms = clock.monotonic_ms() + _OPENING_MS
+        while not self._has_opened(topic_ids, version):
+            if clock.monotonic_ms() >= deadline_ms:
+                break
+            await asyncio.sleep(_POLL_S)
 
     def _has_opened(self, topic_ids: Iterable[bytes], version: int) -> bool:
         """Return True if this broker has opened its in-sync replicas of these topics."""
@@ -124,6 +161,9 @@ USAGE_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["UsageService"],
     Row("GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
     Row("GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row(
+        "GetExpiredRecords", OwnUsage.get_expired_records, Operation.CLUSTER_ACTION, always(CLUSTER)
+    ),
     Row(
         "GetTransactionAges",
         OwnUsage.get_transaction_ages,

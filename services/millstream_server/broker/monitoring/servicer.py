@@ -12,11 +12,13 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsRequest, DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.monitoring.health import cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
+from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
@@ -36,6 +38,8 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.rows import Row, Service
 
 _NAMED_TOPICS_MAX = 10_000
+# A preview may read the index of every segment.
+_PREVIEW_TIMEOUT_S = 3.0
 # Brokers of every version serve this request. No topic has this name, so no partition is listed.
 _DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
 
@@ -98,6 +102,22 @@ class MonitoringServicer:
                 await asyncio.sleep(0)
         return response
 
+    async def preview_retention(
+        self, request: pb.PreviewRetentionRequest, caller: Caller
+    ) -> pb.PreviewRetentionResponse:
+        """Return what a lower retention would delete."""
+        self._check_image()
+        image = await self._images.image()
+        lowered = lowered_limits(image, request, self._plane.retention.topic_configs)
+        question = usage_pb.GetExpiredRecordsRequest(topics=lowered)
+
+        async def ask(node: NodeState) -> usage_pb.GetExpiredRecordsResponse:
+            method = self._peers.usage_stub(image, node.node_id).GetExpiredRecords
+            return await forward(method, question, None, _PREVIEW_TIMEOUT_S)
+
+        reports, _ = await ask_each(_brokers(image) if lowered else (), ask)
+        return preview_response(image, request, lowered, reports.values(), caller.access)
+
     def _check_image(self) -> None:
         """Without an image, the response would describe an empty cluster."""
         if not self._plane.image.version:
@@ -114,13 +134,16 @@ class MonitoringServicer:
             method = self._peers.stub(image, node.node_id).DescribeLogDirs
             return await forward(method, _DISK_ONLY, None, TIMEOUT_S)
 
-        quorum, (disks, failures), ages_ms = await asyncio.gather(
-            self._describe_quorum(), ask_each(_brokers(image), ask), self._transaction_ages(image)
+        quorum, (disks, failures), ages_ms, overdue_ids = await asyncio.gather(
+            self._describe_quorum(),
+            ask_each(_brokers(image), ask),
+            self._transaction_ages(image),
+            self._brokers_with_overdue_records(image),
         )
         # Another broker responds if the advertised address is really that broker's.
         own = {node_id: one for node_id, one in disks.items() if one.node_id == node_id}
         silent_ids = [*failures, *disks.keys() - own]
-        return cluster_facts(self._plane.image, quorum, own, silent_ids, ages_ms)
+        return cluster_facts(self._plane.image, quorum, own, silent_ids, ages_ms, overdue_ids)
 
     async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:
         """Return the age of each partition's oldest open transaction. A broker that does not
@@ -138,6 +161,18 @@ class MonitoringServicer:
             for response in responses.values()
             for one in response.partitions
         }
+
+    async def _brokers_with_overdue_records(self, image: Image) -> list[int]:
+        """Ask the brokers, if the metadata cannot store their retention reports yet."""
+        if image.metadata_version >= RETENTION_VERSION:
+            return []
+
+        async def ask(node: NodeState) -> usage_pb.GetBrokerUsageResponse:
+            method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
+            return await forward(method, usage_pb.GetBrokerUsageRequest(), None, TIMEOUT_S)
+
+        responses, _ = await ask_each(_brokers(image), ask)
+        return [node_id for node_id, usage in responses.items() if usage.has_overdue_records]
 
     async def _describe_quorum(self) -> DescribeQuorumResponse:
         try:
@@ -188,6 +223,12 @@ MONITORING_SERVICE = Service(
         MonitoringServicer.describe_topic_usage,
         Operation.DESCRIBE,
         lambda request: topics(request.topics) or [ANY_TOPIC],
+    ),
+    Row(
+        "PreviewRetention",
+        MonitoringServicer.preview_retention,
+        Operation.DESCRIBE_CONFIGS,
+        lambda request: topics([request.topic]) if request.topic else [CLUSTER],
     ),
     Row(
         "DescribeBrokerUsage",

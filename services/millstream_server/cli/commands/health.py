@@ -11,6 +11,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cluster.health_rules import (
     HELD_BACK,
     MISSING_LISTENER,
+    RETENTION_NOT_APPLIED,
     SHARE_A_HOST,
     Finding,
     Severity,
@@ -79,7 +80,7 @@ def _with_broker_findings(assessment: Assessment, admin: "Admin") -> Assessment:
     """Correct the assessment with the brokers' own findings, because a client sees only the
     addresses of its listener. Through a named listener, brokers on different machines may have the
     same host, and no listener shows which other listeners a node lacks. Only the brokers know the
-    ages of the transactions in their partitions."""
+    ages of the transactions in their partitions, and the retention settings of the nodes."""
     from millstream import MillstreamError
 
     try:
@@ -92,6 +93,6 @@ def _with_broker_findings(assessment: Assessment, admin: "Admin") -> Assessment:
     findings += (
         Finding(Severity.WARNING, text, node_ids, advisory=True)
         for text, node_ids in reported.items()
-        if MISSING_LISTENER in text or HELD_BACK in text
+        if MISSING_LISTENER in text or HELD_BACK in text or RETENTION_NOT_APPLIED in text
     )
     return replace(assessment, findings=tuple(findings))

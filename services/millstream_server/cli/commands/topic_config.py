@@ -7,6 +7,7 @@ import typer
 
 from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.retention_estimates import amount_to_delete
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -47,17 +48,22 @@ def alter_config(
 ) -> None:
     """Change the settings of a topic.
 
-    The change is atomic: if one setting is invalid, no setting is changed.
+    The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
+    retention, the command estimates how much it deletes. Use `--dry-run` to see that first.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
         raise UsageError("nothing to change: pass --set key=value or --delete key")
     with invocation.admin() as admin:
         (described,) = gateway.describe_topics(admin, [topic])
+        amount = amount_to_delete(admin, topic, {**wanted, **dict.fromkeys(delete or ())})
         gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=invocation.dry_run)
     changed = ", ".join([*wanted, *(delete or [])])
     verb = "could be changed" if invocation.dry_run else "changed"
     invocation.output.note(f"{topic}: {changed} {verb}")
+    if amount:
+        deletes = "would delete" if invocation.dry_run else "will delete"
+        invocation.output.note(f"{topic}: retention {deletes} {amount}")
     note_ineffective(invocation, described, wanted)
 
 

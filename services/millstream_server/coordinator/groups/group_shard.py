@@ -56,8 +56,10 @@ class GroupShard:
         observer: RebalanceObserver,
         new_member_id: Callable[[], str],
         current_topics: Callable[[], TopicIndex],
+        retention_minutes: Callable[[], int | None] = lambda: None,
     ) -> None:
         self._current_topics = current_topics
+        self._retention_minutes = retention_minutes
         self.config = config
         self.state = ShardState()
         self.sessions = Sessions()
@@ -163,7 +165,7 @@ class GroupShard:
                 yield changes.result(None)
             else:
                 self._expect_expiry(now)
-                yield self.offsets.expire(now)
+                yield self.offsets.expire(now, self._retention_minutes())
 
     def next_timer_ms(self) -> int | None:
         """Return the monotonic time at which the next timer is due, or None if there is none."""

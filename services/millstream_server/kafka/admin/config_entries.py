@@ -89,9 +89,15 @@ def topic_entries(
     return sorted(entries, key=lambda entry: entry.name)
 
 
-def node_entries(config: ClusterConfig, image: Image, listener: ListenerPolicy) -> list[Entry]:
-    """Return the settings of this node, by name, for the clients of a listener."""
+def node_entries(
+    config: ClusterConfig, image: Image, listener: ListenerPolicy, retention: Mapping[str, int]
+) -> list[Entry]:
+    """Return the settings of this node, by name, for the clients of a listener. ``retention``
+    has the values that apply in place of the configured ones."""
     settings = dict(config.node_settings)
+    for name, value in retention.items():
+        if value != settings[name].value:
+            settings[name] = replace(settings[name], value=value, is_default=False)
     if listener.name:  # these have the addresses of other listeners
         del settings["kafka.listener"], settings["kafka.advertised.listener"]
     # Kafka's tools would take Millstream's 0, which means "depends on the number of brokers",

@@ -13,6 +13,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.kafka.admin.changes import Change, Changes, check_once, counted, errors_into
 from millstream_server.kafka.admin.config_entries import node_entries, topic_entries
@@ -42,12 +43,18 @@ class Configs:
     """The handlers of the requests about settings."""
 
     def __init__(
-        self, images: FreshImages, changes: Changes, config: ClusterConfig, node_id: int
+        self,
+        images: FreshImages,
+        changes: Changes,
+        config: ClusterConfig,
+        node_id: int,
+        retention: NodeRetention,
     ) -> None:
         self._images = images
         self._changes = changes
         self._config = config
         self._node_id = node_id
+        self._retention = retention
 
     async def describe_configs(
         self, request: describe.DescribeConfigsRequest, call: Call
@@ -79,7 +86,8 @@ class Configs:
         if kind == _TOPIC:
             topic = topic_by_name(image, name)
             factor = len(topic.partitions[0].counted)
-            return topic_entries(topic.configs, self._config.topic_configs, factor)
+            defaults = self._config.topic_configs | self._retention.topic_configs
+            return topic_entries(topic.configs, defaults, factor)
         if not name:  # requests the dynamic cluster-wide defaults
             return []
         if name != str(self._node_id):
@@ -87,7 +95,7 @@ class Configs:
                 Reason.INVALID_REQUEST,
                 f"this is node {self._node_id}, not {name!r}: send the request to that node",
             )
-        return node_entries(self._config, image, call.caller.listener)
+        return node_entries(self._config, image, call.caller.listener, self._retention.applied)
 
     async def alter_keys(
         self, request: incremental.IncrementalAlterConfigsRequest, call: Call

@@ -56,8 +56,8 @@ def admin_routes(
     """Every node serves these requests, because clients treat every node as a broker."""
     changes = Changes(plane, images, config)
     discovery = Discovery(plane, images, dead_nodes)
-    topic_admin = Topics(changes, config.topic_configs)
-    configs = Configs(images, changes, config, node_id)
+    topic_admin = Topics(changes, config.topic_configs, plane.retention)
+    configs = Configs(images, changes, config, node_id, plane.retention)
     logs = Logs(plane, changes, config, broker)
     cluster, twin = always(CLUSTER), METADATA_SERVICE.rows
     return [

@@ -9,6 +9,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
 from millstream_server.kafka.admin.changes import (
     Change,
@@ -36,9 +37,12 @@ _CREATE_TOPICS_WITH_QUOTA_ERROR, _CREATE_PARTITIONS_WITH_QUOTA_ERROR = 6, 3
 class Topics:
     """The handlers of the requests about topics. ``defaults`` are the cluster's topic settings."""
 
-    def __init__(self, changes: Changes, defaults: Mapping[str, str]) -> None:
+    def __init__(
+        self, changes: Changes, defaults: Mapping[str, str], retention: NodeRetention
+    ) -> None:
         self._changes = changes
         self._defaults = defaults
+        self._retention = retention
 
     async def create_topics(
         self, request: create.CreateTopicsRequest, call: Call
@@ -66,6 +70,7 @@ class Topics:
             return
         result.num_partitions = len(topic.partitions)
         result.replication_factor = len(topic.partitions[0].replica_ids)
+        defaults = {**self._defaults, **self._retention.topic_configs}
         result.configs = [
             create.CreatableTopicConfigs(
                 name=one.name,
@@ -73,7 +78,7 @@ class Topics:
                 read_only=one.read_only,
                 config_source=one.config_source,
             )
-            for one in topic_entries(topic.configs, self._defaults, result.replication_factor)
+            for one in topic_entries(topic.configs, defaults, result.replication_factor)
         ]
 
     async def delete_topics(

@@ -45,6 +45,7 @@ from millstream_server.storage.model.errors import (
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker
 from millstream_server.storage.model.producers import ProducerState, Verdict
+from millstream_server.storage.model.retention import Expired
 from millstream_server.storage.model.run import Run
 from millstream_server.storage.model.snapshot import Snapshot, aborted_by
 from millstream_server.storage.model.unstable import UnstableTransactions
@@ -386,6 +387,10 @@ class Log(LogFiles):
         ``failure``.
         """
         return self._retention.retain(now_ms, end_offset)
+
+    def expired(self, config: LogConfig, now_ms: int) -> Expired:
+        """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""
+        return self._retention.expired(config, now_ms)
 
     @property
     def is_trimming(self) -> bool:

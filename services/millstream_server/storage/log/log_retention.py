@@ -4,7 +4,7 @@
 before a record is deleted.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -15,8 +15,10 @@ from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.segment_trim import SegmentTrim, batch_at
+from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.retention import (
+    Expired,
     SegmentFacts,
     excess_bytes_max,
     last_append_ms,
@@ -72,6 +74,27 @@ class LogRetention:
             self._trim_oldest(end_offset)
         return before - files.segments.size_bytes
 
+    def expired(self, config: LogConfig, now_ms: int) -> Expired:
+        """Estimate what retention would delete with this configuration."""
+        files = self._files
+        files.check()
+        segments, log_bytes = files.segments.all, files.segments.size_bytes
+        start = start_after_retention(
+            self._all_facts(segments, now_ms),
+            log_bytes,
+            config,
+            start_offset=files.start_offset,
+            end_offset=segments[-1].tail.next_offset,
+            now_ms=now_ms,
+        )
+        kept = [segment for segment in segments if segment.tail.next_offset > start]
+        kept_bytes, limit = sum(segment.size for segment in kept), config.retention_bytes
+        if limit is not None and excess_bytes_max(limit) < kept_bytes - limit < kept[0].size:
+            # The oldest segment would be trimmed.
+            start += (kept[0].tail.next_offset - start) * (kept_bytes - limit) // kept[0].size
+            kept_bytes = limit
+        return Expired(start - files.start_offset, max(0, log_bytes - kept_bytes))
+
     def delete_before(self, offset: int) -> int:
         """Delete the records below ``offset``, and return the new log start offset."""
         files = self._files
@@ -113,6 +136,15 @@ class LogRetention:
         )
         expired = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
         return expired or now_ms - self._times.first_ms(active, config, now_ms) >= config.segment_ms
+
+    def _all_facts(self, segments: Sequence[Segment], now_ms: int) -> Iterator[SegmentFacts]:
+        """Include the active segment, because retention rolls it when it is due."""
+        *rolled, active = segments
+        for number in range(len(rolled)):
+            yield self._facts(rolled, number, now_ms)
+        if active.size:
+            times = active.max_timestamp_ms, active.append_timestamp_ms
+            yield SegmentFacts(active.tail.next_offset, active.size, *times)
 
     def _facts(self, rolled: Sequence[Segment], number: int, now_ms: int) -> SegmentFacts:
         segment = rolled[number]

@@ -22,6 +22,13 @@ class SegmentFacts(NamedTuple):
     append_timestamp_ms: int
 
 
+class Expired(NamedTuple):
+    """The part of a log that exceeds its retention limits."""
+
+    record_count: int
+    size_bytes: int
+
+
 def excess_bytes_max(retention_bytes: int) -> int:
     """Return by how much a log may exceed retention.bytes. This is also its maximum segment
     size."""

@@ -230,10 +230,11 @@ class OffsetRequests:
             delete_offsets(group, deleted, changes)
         return changes.result(None, divisible=True)
 
-    def expire(self, now: Moment) -> Result[None]:
+    def expire(self, now: Moment, retention_minutes: int | None = None) -> Result[None]:
         """Delete committed offsets that have been unused for longer than the retention, and groups
-        without members and offsets. A partition with a pending offset is in use."""
-        retention_ms = self._config.offsets_retention_minutes * 60_000
+        without members and offsets. A partition with a pending offset is in use.
+        ``retention_minutes`` is the cluster's value, which overrides this node's."""
+        retention_ms = (retention_minutes or self._config.offsets_retention_minutes) * 60_000
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
             subscribed = self.subscribed(group)

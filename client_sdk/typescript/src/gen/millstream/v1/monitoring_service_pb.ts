@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/monitoring_service.proto.
  */
 export const file_millstream_v1_monitoring_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QiowEKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNIlwKDUhlYWx0aEZpbmRpbmcSKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSDAoEdGV4dBgCIAEoCRIQCghub2RlX2lkcxgDIAMoDSJUCgdUcmFmZmljEhgKEHJlY29yZHNfaW5fcGVyX3MYASABKAESFgoOYnl0ZXNfaW5fcGVyX3MYAiABKAESFwoPYnl0ZXNfb3V0X3Blcl9zGAMgASgBIkcKGURlc2NyaWJlVG9waWNVc2FnZVJlcXVlc3QSDgoGdG9waWNzGAEgAygJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgCIAEoCCJjChpEZXNjcmliZVRvcGljVXNhZ2VSZXNwb25zZRIpCgZ0b3BpY3MYASADKAsyGS5taWxsc3RyZWFtLnYxLlRvcGljVXNhZ2USGgoSbWlzc2luZ19icm9rZXJfaWRzGAIgAygNIsYCCgpUb3BpY1VzYWdlEgwKBG5hbWUYASABKAkSEAoIaW50ZXJuYWwYAiABKAgSFwoPcGFydGl0aW9uX2NvdW50GAMgASgNEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoDRIfChdvZmZsaW5lX3BhcnRpdGlvbl9jb3VudBgFIAEoDRIoCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgGIAEoDRISCgpzaXplX2J5dGVzGAcgASgEEhIKCmRpc2tfYnl0ZXMYCCABKAQSFAoMcmVjb3JkX2NvdW50GAkgASgEEicKB3RyYWZmaWMYCiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSMQoKcGFydGl0aW9ucxgLIAMoCzIdLm1pbGxzdHJlYW0udjEuUGFydGl0aW9uVXNhZ2UitgEKDlBhcnRpdGlvblVzYWdlEhEKCXBhcnRpdGlvbhgBIAEoDRIdChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGwoOaGlnaF93YXRlcm1hcmsYAyABKARIAYgBARItCghyZXBsaWNhcxgEIAMoCzIbLm1pbGxzdHJlYW0udjEuUmVwbGljYVVzYWdlQhMKEV9sb2dfc3RhcnRfb2Zmc2V0QhEKD19oaWdoX3dhdGVybWFyayKRAQoMUmVwbGljYVVzYWdlEg8KB25vZGVfaWQYASABKA0SFwoKc2l6ZV9ieXRlcxgCIAEoBEgAiAEBEhgKC2xhZ19yZWNvcmRzGAMgASgESAGIAQESEwoGbGFnX21zGAQgASgESAKIAQFCDQoLX3NpemVfYnl0ZXNCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXMiHAoaRGVzY3JpYmVCcm9rZXJVc2FnZVJlcXVlc3QiSgobRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlEisKB2Jyb2tlcnMYASADKAsyGi5taWxsc3RyZWFtLnYxLkJyb2tlclVzYWdlIs0BCgtCcm9rZXJVc2FnZRIPCgdub2RlX2lkGAEgASgNEg8KB2ZhaWx1cmUYAiABKAkSGAoQZGlza190b3RhbF9ieXRlcxgDIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYBCABKAQSEQoJbG9nX2J5dGVzGAUgASgEEicKB3RyYWZmaWMYBiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSLQoHaGlzdG9yeRgHIAMoCzIcLm1pbGxzdHJlYW0udjEuVHJhZmZpY1NhbXBsZSJOCg1UcmFmZmljU2FtcGxlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxInCgd0cmFmZmljGAIgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljKnoKDEhlYWx0aFN0YXR1cxIdChlIRUFMVEhfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFAoQSEVBTFRIX1NUQVRVU19PSxABEhkKFUhFQUxUSF9TVEFUVVNfV0FSTklORxACEhoKFkhFQUxUSF9TVEFUVVNfQ1JJVElDQUwQAzLaAgoRTW9uaXRvcmluZ1NlcnZpY2USYgoORGVzY3JpYmVIZWFsdGgSJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlSGVhbHRoUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVIZWFsdGhSZXNwb25zZSIDkAIBEm4KEkRlc2NyaWJlVG9waWNVc2FnZRIoLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2UiA5ACARJxChNEZXNjcmliZUJyb2tlclVzYWdlEikubWlsbHN0cmVhbS52MS5EZXNjcmliZUJyb2tlclVzYWdlUmVxdWVzdBoqLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlIgOQAgFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
+  fileDesc("CiZtaWxsc3RyZWFtL3YxL21vbml0b3Jpbmdfc2VydmljZS5wcm90bxINbWlsbHN0cmVhbS52MSIXChVEZXNjcmliZUhlYWx0aFJlcXVlc3QiowEKFkRlc2NyaWJlSGVhbHRoUmVzcG9uc2USKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSLgoIZmluZGluZ3MYAiADKAsyHC5taWxsc3RyZWFtLnYxLkhlYWx0aEZpbmRpbmcSEwoLdG9waWNfY291bnQYAyABKA0SFwoPcGFydGl0aW9uX2NvdW50GAQgASgNIlwKDUhlYWx0aEZpbmRpbmcSKwoGc3RhdHVzGAEgASgOMhsubWlsbHN0cmVhbS52MS5IZWFsdGhTdGF0dXMSDAoEdGV4dBgCIAEoCRIQCghub2RlX2lkcxgDIAMoDSJUCgdUcmFmZmljEhgKEHJlY29yZHNfaW5fcGVyX3MYASABKAESFgoOYnl0ZXNfaW5fcGVyX3MYAiABKAESFwoPYnl0ZXNfb3V0X3Blcl9zGAMgASgBIkcKGURlc2NyaWJlVG9waWNVc2FnZVJlcXVlc3QSDgoGdG9waWNzGAEgAygJEhoKEmluY2x1ZGVfcGFydGl0aW9ucxgCIAEoCCJjChpEZXNjcmliZVRvcGljVXNhZ2VSZXNwb25zZRIpCgZ0b3BpY3MYASADKAsyGS5taWxsc3RyZWFtLnYxLlRvcGljVXNhZ2USGgoSbWlzc2luZ19icm9rZXJfaWRzGAIgAygNIsYCCgpUb3BpY1VzYWdlEgwKBG5hbWUYASABKAkSEAoIaW50ZXJuYWwYAiABKAgSFwoPcGFydGl0aW9uX2NvdW50GAMgASgNEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoDRIfChdvZmZsaW5lX3BhcnRpdGlvbl9jb3VudBgFIAEoDRIoCiB1bmRlcl9yZXBsaWNhdGVkX3BhcnRpdGlvbl9jb3VudBgGIAEoDRISCgpzaXplX2J5dGVzGAcgASgEEhIKCmRpc2tfYnl0ZXMYCCABKAQSFAoMcmVjb3JkX2NvdW50GAkgASgEEicKB3RyYWZmaWMYCiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSMQoKcGFydGl0aW9ucxgLIAMoCzIdLm1pbGxzdHJlYW0udjEuUGFydGl0aW9uVXNhZ2UitgEKDlBhcnRpdGlvblVzYWdlEhEKCXBhcnRpdGlvbhgBIAEoDRIdChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGwoOaGlnaF93YXRlcm1hcmsYAyABKARIAYgBARItCghyZXBsaWNhcxgEIAMoCzIbLm1pbGxzdHJlYW0udjEuUmVwbGljYVVzYWdlQhMKEV9sb2dfc3RhcnRfb2Zmc2V0QhEKD19oaWdoX3dhdGVybWFyayKRAQoMUmVwbGljYVVzYWdlEg8KB25vZGVfaWQYASABKA0SFwoKc2l6ZV9ieXRlcxgCIAEoBEgAiAEBEhgKC2xhZ19yZWNvcmRzGAMgASgESAGIAQESEwoGbGFnX21zGAQgASgESAKIAQFCDQoLX3NpemVfYnl0ZXNCDgoMX2xhZ19yZWNvcmRzQgkKB19sYWdfbXMiHAoaRGVzY3JpYmVCcm9rZXJVc2FnZVJlcXVlc3QiSgobRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlEisKB2Jyb2tlcnMYASADKAsyGi5taWxsc3RyZWFtLnYxLkJyb2tlclVzYWdlIs0BCgtCcm9rZXJVc2FnZRIPCgdub2RlX2lkGAEgASgNEg8KB2ZhaWx1cmUYAiABKAkSGAoQZGlza190b3RhbF9ieXRlcxgDIAEoBBIXCg9kaXNrX2ZyZWVfYnl0ZXMYBCABKAQSEQoJbG9nX2J5dGVzGAUgASgEEicKB3RyYWZmaWMYBiABKAsyFi5taWxsc3RyZWFtLnYxLlRyYWZmaWMSLQoHaGlzdG9yeRgHIAMoCzIcLm1pbGxzdHJlYW0udjEuVHJhZmZpY1NhbXBsZSJOCg1UcmFmZmljU2FtcGxlEhQKDHRpbWVzdGFtcF9tcxgBIAEoAxInCgd0cmFmZmljGAIgASgLMhYubWlsbHN0cmVhbS52MS5UcmFmZmljIqEBChdQcmV2aWV3UmV0ZW50aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRI8CgNzZXQYAiADKAsyLy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXF1ZXN0LlNldEVudHJ5Eg0KBXVuc2V0GAMgAygJGioKCFNldEVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEilgEKGFByZXZpZXdSZXRlbnRpb25SZXNwb25zZRIsCgZ0b3BpY3MYASADKAsyHC5taWxsc3RyZWFtLnYxLlRvcGljRGVsZXRpb24SMAoHcGVuZGluZxgCIAMoCzIfLm1pbGxzdHJlYW0udjEuUGVuZGluZ1JldGVudGlvbhIaChJoaWRkZW5fdG9waWNfY291bnQYAyABKA0iaQoNVG9waWNEZWxldGlvbhINCgV0b3BpYxgBIAEoCRIUCgxyZWNvcmRfY291bnQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBIfChdtaXNzaW5nX3BhcnRpdGlvbl9jb3VudBgEIAEoDSJIChBQZW5kaW5nUmV0ZW50aW9uEg8KB3NldHRpbmcYASABKAkSDwoHYXBwbGllZBgCIAEoAxISCgpjb25maWd1cmVkGAMgASgDKnoKDEhlYWx0aFN0YXR1cxIdChlIRUFMVEhfU1RBVFVTX1VOU1BFQ0lGSUVEEAASFAoQSEVBTFRIX1NUQVRVU19PSxABEhkKFUhFQUxUSF9TVEFUVVNfV0FSTklORxACEhoKFkhFQUxUSF9TVEFUVVNfQ1JJVElDQUwQAzLEAwoRTW9uaXRvcmluZ1NlcnZpY2USYgoORGVzY3JpYmVIZWFsdGgSJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlSGVhbHRoUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVIZWFsdGhSZXNwb25zZSIDkAIBEm4KEkRlc2NyaWJlVG9waWNVc2FnZRIoLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY1VzYWdlUmVzcG9uc2UiA5ACARJxChNEZXNjcmliZUJyb2tlclVzYWdlEikubWlsbHN0cmVhbS52MS5EZXNjcmliZUJyb2tlclVzYWdlUmVxdWVzdBoqLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVCcm9rZXJVc2FnZVJlc3BvbnNlIgOQAgESaAoQUHJldmlld1JldGVudGlvbhImLm1pbGxzdHJlYW0udjEuUHJldmlld1JldGVudGlvblJlcXVlc3QaJy5taWxsc3RyZWFtLnYxLlByZXZpZXdSZXRlbnRpb25SZXNwb25zZSIDkAIBQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * Requests the health of the cluster.
@@ -501,6 +501,153 @@ export const TrafficSampleSchema: GenMessage<TrafficSample> = /*@__PURE__*/
   messageDesc(file_millstream_v1_monitoring_service, 12);
 
 /**
+ * The change to preview.
+ *
+ * @generated from message millstream.v1.PreviewRetentionRequest
+ */
+export type PreviewRetentionRequest = Message<"millstream.v1.PreviewRetentionRequest"> & {
+  /**
+   * Name of the topic whose settings would change. Empty: preview the defaults that await confirmation.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The settings of the topic to set, as in `AlterConfigsRequest`.
+   *
+   * @generated from field: map<string, string> set = 2;
+   */
+  set: { [key: string]: string };
+
+  /**
+   * The settings of the topic to reset to their defaults.
+   *
+   * @generated from field: repeated string unset = 3;
+   */
+  unset: string[];
+};
+
+/**
+ * Describes the message millstream.v1.PreviewRetentionRequest.
+ * Use `create(PreviewRetentionRequestSchema)` to create a new message.
+ */
+export const PreviewRetentionRequestSchema: GenMessage<PreviewRetentionRequest> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 13);
+
+/**
+ * The effect of a change on the stored records.
+ *
+ * @generated from message millstream.v1.PreviewRetentionResponse
+ */
+export type PreviewRetentionResponse = Message<"millstream.v1.PreviewRetentionResponse"> & {
+  /**
+   * The topics whose retention the change lowers and that the caller may describe, sorted by name.
+   *
+   * @generated from field: repeated millstream.v1.TopicDeletion topics = 1;
+   */
+  topics: TopicDeletion[];
+
+  /**
+   * The defaults that await confirmation. Empty if the request names a topic.
+   *
+   * @generated from field: repeated millstream.v1.PendingRetention pending = 2;
+   */
+  pending: PendingRetention[];
+
+  /**
+   * Number of further topics whose retention the change lowers, but that the caller may not describe.
+   *
+   * @generated from field: uint32 hidden_topic_count = 3;
+   */
+  hiddenTopicCount: number;
+};
+
+/**
+ * Describes the message millstream.v1.PreviewRetentionResponse.
+ * Use `create(PreviewRetentionResponseSchema)` to create a new message.
+ */
+export const PreviewRetentionResponseSchema: GenMessage<PreviewRetentionResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 14);
+
+/**
+ * An estimate of the records that a lower retention deletes from a topic immediately.
+ *
+ * @generated from message millstream.v1.TopicDeletion
+ */
+export type TopicDeletion = Message<"millstream.v1.TopicDeletion"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Number of offsets. A compacted topic has fewer records.
+   *
+   * @generated from field: uint64 record_count = 2;
+   */
+  recordCount: bigint;
+
+  /**
+   * Bytes of one replica of each partition.
+   *
+   * @generated from field: uint64 size_bytes = 3;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * Number of partitions that the figures lack, because no leader reported them.
+   *
+   * @generated from field: uint32 missing_partition_count = 4;
+   */
+  missingPartitionCount: number;
+};
+
+/**
+ * Describes the message millstream.v1.TopicDeletion.
+ * Use `create(TopicDeletionSchema)` to create a new message.
+ */
+export const TopicDeletionSchema: GenMessage<TopicDeletion> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 15);
+
+/**
+ * A default that is lower on the nodes than the value that the cluster applies.
+ *
+ * @generated from message millstream.v1.PendingRetention
+ */
+export type PendingRetention = Message<"millstream.v1.PendingRetention"> & {
+  /**
+   * Name of the node setting, such as `log.retention.ms`.
+   *
+   * @generated from field: string setting = 1;
+   */
+  setting: string;
+
+  /**
+   * The value that applies. -1: no limit.
+   *
+   * @generated from field: int64 applied = 2;
+   */
+  applied: bigint;
+
+  /**
+   * The highest value on any node, which applies after the confirmation.
+   *
+   * @generated from field: int64 configured = 3;
+   */
+  configured: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.PendingRetention.
+ * Use `create(PendingRetentionSchema)` to create a new message.
+ */
+export const PendingRetentionSchema: GenMessage<PendingRetention> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_monitoring_service, 16);
+
+/**
  * How serious a problem is.
  *
  * @generated from enum millstream.v1.HealthStatus
@@ -579,6 +726,17 @@ export const MonitoringService: GenService<{
     methodKind: "unary";
     input: typeof DescribeBrokerUsageRequestSchema;
     output: typeof DescribeBrokerUsageResponseSchema;
+  },
+  /**
+   * Estimates how many records retention would delete after a change of a topic's settings, or after
+   * `MetadataService.ConfirmRetention`. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+   *
+   * @generated from rpc millstream.v1.MonitoringService.PreviewRetention
+   */
+  previewRetention: {
+    methodKind: "unary";
+    input: typeof PreviewRetentionRequestSchema;
+    output: typeof PreviewRetentionResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_millstream_v1_monitoring_service, 0);

@@ -1,0 +1,46 @@
+"""Describes how much a lower retention deletes."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from millstream import Admin, TopicDeletion
+
+_RETENTION_KEYS = frozenset({"cleanup.policy", "retention.bytes", "retention.ms"})
+
+
+def amount_to_delete(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
+    """Describe what retention deletes after a change of a topic's settings. The result is empty if
+    the change does not lower the retention. A failed estimate must not prevent the change, which
+    may be needed to free a full disk."""
+    from millstream import MillstreamError
+
+    if _RETENTION_KEYS.isdisjoint(changes):
+        return ""
+    try:
+        lowered = admin.preview_retention(topic, changes).topics
+    except MillstreamError as error:
+        return f"any records that exceed the new limits (there is no estimate: {error})"
+    return format_deletion(lowered[0]) if lowered else ""
+
+
+def format_deletion(deletion: "TopicDeletion") -> str:
+    """Return an amount such as ``about 1,000 records (1.2 MB)``."""
+    count, missing = deletion.record_count, deletion.missing_partition_count
+    known = f"about {_counted(count, 'record')} ({format_size(deletion.size_bytes)})"
+    if not missing:
+        return known if count else "no records yet"
+    unknown = f"an unknown amount in {_counted(missing, 'partition')} that no leader reported"
+    return f"{known}, and {unknown}" if count else unknown
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def format_size(size_bytes: int) -> str:
+    """Return a size in its largest decimal unit."""
+    for unit, size in (("TB", 10**12), ("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size_bytes >= size:
+            return f"{size_bytes / size:.1f} {unit}"
+    return f"{size_bytes} B"

@@ -1,0 +1,78 @@
+"""``millstream cluster confirm-retention``: apply a lower default retention."""
+
+from typing import TYPE_CHECKING
+
+from millstream_server.cli.admin.documents import document
+from millstream_server.cli.admin.retention_estimates import format_deletion, format_size
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cluster.health_rules import CONFIRM_RETENTION, RETENTION_NOT_APPLIED
+from millstream_server.runtime.text.time_formats import format_duration
+
+if TYPE_CHECKING:
+    from millstream import Admin
+
+_SETTING_COLUMNS = (
+    Column("setting", "setting"),
+    Column("applied", "applied"),
+    Column("configured", "configured"),
+)
+_TOPIC_COLUMNS = (Column("topic", "topic"), Column("to delete now", "amount"))
+_UNITS_MS = {"ms": 1, "minutes": 60_000}
+
+
+def confirm(invocation: Invocation) -> None:
+    """Apply the lower default retention of the nodes.
+
+    The cluster remembers `log.retention.ms`, `log.retention.bytes` and `offsets.retention.minutes`,
+    so that a forgotten setting deletes nothing. To lower one of them, restart the nodes with the
+    new value, and run this command. It shows how much each topic loses, and asks for confirmation.
+    """
+    output = invocation.output
+    with invocation.admin() as admin:
+        preview = admin.preview_retention()
+        if not preview.pending:
+            _check_nodes_agree(admin)
+            output.show(document(preview))
+            output.note("no lower default retention awaits confirmation")
+            return
+        settings = [
+            {
+                "setting": change.setting,
+                "applied": _limit(change.setting, change.applied),
+                "configured": _limit(change.setting, change.configured),
+            }
+            for change in preview.pending
+        ]
+        topics = [{"topic": lost.topic, "amount": format_deletion(lost)} for lost in preview.topics]
+        if hidden := preview.hidden_topic_count:
+            topics.append({"topic": f"({hidden} hidden by ACLs)", "amount": "unknown"})
+        output.show(
+            document(preview),
+            Table(_SETTING_COLUMNS, settings),
+            Table(_TOPIC_COLUMNS, topics, empty="the retention of no topic changes"),
+        )
+        if invocation.dry_run:
+            return
+        invocation.confirm("Apply the lower retention, and delete the data that exceeds it?")
+        admin.confirm_retention({change.setting: change.configured for change in preview.pending})
+    output.note("the lower default retention now applies")
+
+
+def _check_nodes_agree(admin: "Admin") -> None:
+    """Raise CommandError if a node has a lower value that cannot be confirmed. The findings may be
+    a second old, so they can still ask for the confirmation that has just been given."""
+    for finding in admin.describe_health().findings:
+        if (
+            RETENTION_NOT_APPLIED in finding.text
+            and f"or run `{CONFIRM_RETENTION}`" not in finding.text
+        ):
+            raise CommandError(f"nothing can be confirmed yet: {finding.text}")
+
+
+def _limit(setting: str, value: int) -> str:
+    if value < 0:
+        return "no limit"
+    unit_ms = _UNITS_MS.get(setting.rpartition(".")[2])
+    return f"{value} ({format_duration(value * unit_ms) if unit_ms else format_size(value)})"

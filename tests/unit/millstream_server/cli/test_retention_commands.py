@@ -1,0 +1,170 @@
+"""A lower default retention deletes nothing until it is confirmed, and commands say what goes."""
+
+import logging
+import time
+from contextlib import contextmanager
+
+import pytest
+import structlog
+from confluent_kafka.admin import AdminClient, ConfigResource
+from structlog.testing import capture_logs
+
+from millstream import Admin, NewTopic, OffsetSpec, Producer, TopicPartition
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from millstream_server.cluster.health_rules import ClusterFacts, RetentionFacts, find_problems
+from millstream_server.runtime.system.production import SystemClock
+from tests.cluster.replicated import wait_until
+
+DAY_MS = 86_400_000
+LOGS = TopicPartition("logs", 0)
+
+
+class Operator:
+    """Starts clusters in one folder, and runs commands against the current one."""
+
+    def __init__(self, folder, capsys):
+        self._folder, self._capsys = folder, capsys
+
+    @contextmanager
+    def started(self, brokers=1, **settings):
+        settings = {"broker_heartbeat_interval_ms": 100, **settings}
+        with (
+            Cluster(brokers, folder=self._folder, **settings) as self.cluster,
+            Admin(bootstrap_servers=self.cluster.bootstrap_servers) as self.admin,
+        ):
+            yield
+
+    def run(self, line, exit_code=0):
+        self._capsys.readouterr()
+        code = main([*line.split(), "-b", self.cluster.bootstrap_servers])
+        printed = "".join(self._capsys.readouterr())
+        assert exit_code in (code, None), printed
+        return printed
+
+    def write(self, topic="logs", count=10, value=b"line"):
+        with Producer(
+            bootstrap_servers=self.cluster.bootstrap_servers, compression_type="none"
+        ) as producer:
+            for _ in range(count):
+                producer.send_and_wait(topic, value, partition=0, timestamp_ms=1)
+
+    def write_long_ago(self, age_ms, **settings):
+        """Write ten records and a committed offset, in a cluster whose clock is behind."""
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(SystemClock, "wall_ms", lambda _: int(time.time() * 1000) - age_ms)
+            with self.started(**settings):
+                self.write()
+                self.admin.alter_group_offsets("archiver", {LOGS: 1})
+
+    def start_offset(self, partition=LOGS):
+        return self.admin.list_offsets({partition: OffsetSpec.earliest()})[partition].offset
+
+    def await_retention_check(self):
+        """Wait until retention has emptied another topic."""
+        self.admin.create_topics([NewTopic("brief", 1, configs={"retention.ms": 0})])
+        self.write("brief", 1)
+        wait_until(lambda: self.start_offset(TopicPartition("brief", 0)), "a retention check")
+        self.admin.delete_topics(["brief"])
+
+    def await_warning(self, text):
+        wait_until(lambda: text in self.run("health", exit_code=None), text)
+
+    def described(self, key="retention.ms"):
+        return int(self.admin.describe_configs(["logs"])["logs"][key].value)
+
+
+@pytest.fixture
+def logged(quiet_nodes):
+    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
+    with capture_logs() as lines:
+        yield lines
+
+
+@pytest.fixture
+def operator(tmp_path, capsys, logged):
+    return Operator(tmp_path, capsys)
+
+
+def test_forgotten_settings_delete_nothing_until_they_are_confirmed(operator, logged):
+    operator.write_long_ago(
+        30 * DAY_MS, log_retention_ms=90 * DAY_MS, offsets_retention_minutes=90 * 24 * 60
+    )
+    with operator.started():
+        operator.await_warning("log.retention.ms=604800000 instead of 7776000000")
+        assert "`millstream cluster confirm-retention`" in operator.run("cluster health")
+        (warning,) = [line for line in logged if line.get("setting") == "log.retention.ms"]
+        assert "`millstream cluster confirm-retention`" in warning["action"]
+        assert "about 10 records" in operator.run("cluster confirm-retention --dry-run")
+        assert "--yes" in operator.run("cluster confirm-retention", exit_code=1)
+        operator.await_retention_check()
+        assert (operator.start_offset(), operator.described()) == (0, 90 * DAY_MS)
+        assert operator.admin.list_group_offsets("archiver")
+        kafka = AdminClient({"bootstrap.servers": operator.cluster.kafka_bootstrap})
+        for *resource, key in (
+            ("topic", "logs", "retention.ms"),
+            ("broker", "1", "log.retention.ms"),
+        ):
+            (described,) = kafka.describe_configs([ConfigResource(*resource)]).values()
+            assert int(described.result(30)[key].value) == 90 * DAY_MS
+
+        operator.run("cluster confirm-retention --yes")
+        wait_until(lambda: operator.start_offset() == 10, "the deletion")
+        wait_until(lambda: not operator.admin.list_group_offsets("archiver"), "the expiry")
+        assert operator.described() == 7 * DAY_MS
+        assert "no lower default" in operator.run("cluster confirm-retention")
+
+
+def test_a_new_broker_applies_the_size_limit_that_the_cluster_remembers(operator):
+    with operator.started(2):
+        operator.write()
+    with operator.started(3, log_retention_bytes=1):
+        operator.admin.alter_partition_reassignments({LOGS: [4]})
+        wait_until(lambda: operator.cluster.leader("logs") == 4, "the reassignment")
+        operator.write(count=5, value=bytes(500_000))
+        operator.await_warning("nodes 2, 3 and 4 are configured with a lower default retention")
+        operator.await_retention_check()
+        assert (operator.start_offset(), operator.described("retention.bytes")) == (0, -1)
+        operator.run("cluster confirm-retention --yes")
+        wait_until(operator.start_offset, "the deletion")
+
+
+def test_a_setting_that_is_forgotten_before_it_was_remembered_deletes_nothing(operator):
+    operator.write_long_ago(30 * DAY_MS, log_retention_ms=90 * DAY_MS, metadata_version_max=5)
+    for version, remedy in ((5, "set log.retention.ms"), (0, "confirm-retention")):
+        with operator.started(metadata_version_max=version):
+            operator.await_warning(remedy)
+            operator.run("cluster confirm-retention --dry-run", exit_code=1 if version else 0)
+            operator.await_retention_check()
+            assert (operator.start_offset(), operator.described()) == (0, -1)
+    with operator.started(log_retention_ms=90 * DAY_MS):
+        assert operator.described() == 90 * DAY_MS
+        operator.run("health")
+
+
+def test_health_names_the_broker_whose_value_differs():
+    retention = [RetentionFacts("log.retention.ms", 90, {1: 90, 2: 7, 3: 90})]
+    finding = find_problems(ClusterFacts([], [], True, True, [], {}, retention=retention))[-1]
+    assert (finding.node_ids, finding.advisory) == ((2,), True)
+    assert "restore the setting, or lower it on nodes 1 and 3 too" in finding.text
+
+
+def test_records_that_expire_during_an_upgrade_need_no_confirmation(operator):
+    operator.write_long_ago(7 * DAY_MS + 60_000, metadata_version_max=5)
+    with operator.started():
+        wait_until(lambda: operator.start_offset() == 10, "the deletion")
+        operator.run("health")
+
+
+def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):
+    with operator.started():
+        operator.write(value=bytes(500_000))
+        operator.cluster.advance(3600)
+        alter = "topic alter-config logs"
+        assert "delete" not in operator.run(f"{alter} -s retention.ms=-1")
+        assert "will delete no records yet" in operator.run(f"{alter} -d retention.ms")
+        printed = operator.run(f"{alter} -s retention.ms=1000 --dry-run")
+        assert "would delete about 10 records (5.0 MB)" in printed
+        printed = operator.run(f"{alter} -s retention.bytes=2000000")
+        assert "will delete about 6 records (3.0 MB)" in printed
+        wait_until(lambda: operator.start_offset() == 6, "the deletion")
