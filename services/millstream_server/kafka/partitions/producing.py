@@ -210,8 +210,7 @@ class Producing:
             if part.sequences is not None:
                 if refusal.reason == Reason.OUT_OF_ORDER_SEQUENCE:
                     refusal = self._gaps.take(part.name, part.sequences) or refusal
-                if refusal.reason not in _FINAL:
-                    self._gaps.note(part.name, part.sequences, refusal)
+                self._gaps.note(part.name, part.sequences, refusal)
             self._refuse(pending, part.topic_id, result, refusal)
         else:
             assert append is not None

@@ -5,12 +5,17 @@ arrive after the condition has cleared. A log that knows the producer would reje
 of order, which is fatal for some clients. A log that does not know the producer accepts any
 sequence number, so the rejected batch could never be stored. Therefore a batch that directly
 follows a rejected batch is rejected for the same reason.
+
+This does not apply after an error that producers do not retry. A transactional producer may then
+abort and continue with the next sequence number, so each batch would pass the error on for ever.
 """
 
 from struct import Struct
 
 from millstream.record.batch import SEQUENCE_MODULUS
+from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
 from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 
 # The last fields of a Kafka batch header.
 _SEQUENCES = Struct(">43xqhii")
@@ -29,6 +34,12 @@ def sequences_of(records: memoryview | None) -> Sequences | None:
     return found if found[0] > 0 else None
 
 
+def _is_retried(refusal: ServiceError) -> bool:
+    reason = refusal.reason
+    # Kafka's producers cannot distinguish a corrupt log from a transient storage error.
+    return reason.retry != RETRY_ADVICE_NEVER or reason.kafka_code == ErrorCode.KAFKA_STORAGE_ERROR
+
+
 class SequenceGaps:
     """The last rejected batch of each partition on one connection."""
 
@@ -37,7 +48,9 @@ class SequenceGaps:
         self._gaps: dict[PartitionName, tuple[tuple[int, int, int], ServiceError]] = {}
 
     def note(self, partition: PartitionName, batch: Sequences, refusal: ServiceError) -> None:
-        """Record that a batch was not stored, and that its producer will retry it."""
+        """Record that a batch was not stored, if its producer will retry it."""
+        if not _is_retried(refusal):
+            return
         if len(self._gaps) >= _PARTITIONS_MAX:
             del self._gaps[next(iter(self._gaps))]
         producer_id, epoch, first, record_count = batch
