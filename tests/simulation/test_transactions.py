@@ -34,6 +34,7 @@ def test_producers_of_both_protocols_commit_under_faults_and_the_run_is_repeatab
     ("scene", "exercised"),
     [
         ("zombie-producers", "transaction_error_PRODUCER_FENCED"),
+        ("thawed-coordinators", "kafka_stale_requests"),
         ("late-produce-requests", "kafka_transactions_committed"),
     ],
 )

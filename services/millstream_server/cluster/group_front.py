@@ -31,6 +31,7 @@ from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD
 from millstream_server.cluster.lag_collection import collect_lag
 from millstream_server.cluster.listener_addresses import grpc_address
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.runtime.network.addresses import join_address
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.access import (
@@ -57,6 +58,9 @@ from millstream_server.runtime.rpc.table import CallTable
 # Errors of a coordinator that does not have the group yet, or no longer has it. Nothing was
 # changed.
 _RETRIABLE = frozenset({Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR})
+# A node without a session does not pass these on. It may have been frozen while the client retried
+# on another node, and they would discard the offsets that the group has committed since.
+_NEED_SESSION = frozenset({"ResetOffsets", "DeleteOffsets", "DeleteGroup"})
 # The maximum number of forwarded member streams. One connection carries 1000 calls; a further call
 # would wait without an error.
 _RELAYS_MAX = 900
@@ -140,6 +144,8 @@ class GroupFront:
                 raise ServiceError(Reason.UNKNOWN_GROUP, f"there is no group {request.group_id!r}")
 
         async def ask(owner: NodeState | None) -> Any:
+            if method in _NEED_SESSION and not self._plane.in_touch():
+                raise out_of_touch()
             if owner is None:
                 return await self._own_coordinator().answer(method, request, caller.access)
             answer = await self._forward(owner, method, request, caller)

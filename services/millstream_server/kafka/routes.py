@@ -35,10 +35,11 @@ def node_routes(
     """The same on every node, whichever of the two roles it has."""
     dead_nodes = DeadNodes(node_id, probe or TcpReconnectProbe())
     images = FreshImages(plane) if guard is None else guard.images
+    local = None if coordinator is None else coordinator.transactions.calls
     return [
         *partition_routes(broker),
         *map(by_tasks, admin_routes(plane, images, config, node_id, dead_nodes, broker)),
         *map(by_tasks, security_routes(guard, security)),
         *map(by_tasks, group_routes(plane, dead_nodes, coordinator)),
-        *transaction_routes(plane, images, node_id, transactions, hanging),
+        *transaction_routes(plane, images, node_id, local, transactions, hanging),
     ]

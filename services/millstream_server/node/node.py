@@ -23,6 +23,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
+from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.listener_warnings import ListenerWarnings
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
@@ -154,7 +155,7 @@ class Node:
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))
         try:
             await self._wire(identity, self._server)
-            await self._serve(self._server, self._ports)
+            await self._serve(identity, self._server, self._ports)
         except (StorageError, RaftDirectoryError, ServiceError, OSError) as error:
             raise NodeStartError(str(error)) from error
 
@@ -442,7 +443,7 @@ class Node:
             hanging=self._hanging,
         )
 
-    async def _serve(self, server: GrpcServer, ports: Ports) -> None:
+    async def _serve(self, identity: NodeIdentity, server: GrpcServer, ports: Ports) -> None:
         assert self._certificates is not None
         assert self._view is not None
         assert self._public_metadata is not None
@@ -484,6 +485,7 @@ class Node:
             await self._broker.start()
         if self._coordinator is not None:
             await self._coordinator.start()
+        disconnect_when_fenced(self._view, identity, ports.disconnect_kafka_clients)
         ports.start_kafka(kafka_routes, self._guard)
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True

@@ -149,6 +149,11 @@ class Ports:
         for server in self.kafka:
             server.start(routes, guard)
 
+    def disconnect_kafka_clients(self, reason: str) -> None:
+        """Close the connections of all Kafka ports, and abandon their requests."""
+        for server in self.kafka:
+            server.drop_all(reason)
+
     def _bind_grpc(
         self, listener: Listener, server: GrpcServer, mapping: PrincipalMapping
     ) -> tuple[str, int]:

@@ -62,7 +62,7 @@ class CoordinatorMachine(Machine):
         await server.start()
         await view.start()
         await app.start()
-        self.start_kafka(process, view, coordinator=app)
+        self.start_kafka(process, identity, view, coordinator=app)
 
     async def stop_roles(self) -> None:
         """See ``Machine``."""

@@ -79,6 +79,11 @@ class Pipe:
             self._network.messages += 1
             deliver(*args)
 
+    @property
+    def is_empty(self) -> bool:
+        """True if every message has reached the receiver's host, whose process may be paused."""
+        return not self._held and self._last_at <= self._network.loop.now
+
     def healed(self) -> None:
         """Send the messages that were held while the link was down."""
         held, self._held = self._held, []

@@ -19,6 +19,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.fencing import disconnect_when_fenced
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.transactions.coordinators import (
     LocalTransactions,
@@ -259,6 +260,7 @@ class Machine(ABC):
     def start_kafka(
         self,
         process: Process,
+        identity: NodeIdentity,
         view: ClusterView,
         *,
         broker: BrokerApp | None = None,
@@ -280,6 +282,7 @@ class Machine(ABC):
                 probe=probe,
             )
             self._kafka = SimKafkaPort(world.network, process, routes)
+            disconnect_when_fenced(view, identity, self._kafka.drop_all)
             self._kafka.start()
 
     def stop_kafka(self) -> None:
@@ -337,7 +340,7 @@ class BrokerMachine(Machine):
         await server.start()
         await view.start()
         await app.start()
-        self.start_kafka(process, view, broker=app)
+        self.start_kafka(process, identity, view, broker=app)
 
     async def stop_roles(self) -> None:
         """See ``Machine``."""

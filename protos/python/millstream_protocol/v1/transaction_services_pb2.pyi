@@ -141,6 +141,47 @@ class EndRequest(_message.Message):
 Global___EndRequest: _TypeAlias = EndRequest  # noqa: Y015
 
 @_typing.final
+class AbortListedRequest(_message.Message):
+    """The transaction to abort."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TRANSACTION_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def transaction(self) -> _transaction_service_pb2.Transaction:
+        """An open transaction as `List` has returned it. Its transactional id and its start time identify it."""
+
+    def __init__(
+        self,
+        *,
+        transaction: _transaction_service_pb2.Transaction | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["transaction", b"transaction"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["transaction", b"transaction"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AbortListedRequest: _TypeAlias = AbortListedRequest  # noqa: Y015
+
+@_typing.final
+class AbortListedResponse(_message.Message):
+    """The decision to abort is stored."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AbortListedResponse: _TypeAlias = AbortListedResponse  # noqa: Y015
+
+@_typing.final
 class ListShardsRequest(_message.Message):
     """The shards to list."""
 

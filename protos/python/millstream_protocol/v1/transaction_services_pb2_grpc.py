@@ -57,6 +57,11 @@ class TransactionCoordinatorServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionResponse.FromString,
                 _registered_method=True)
+        self.AbortListed = channel.unary_unary(
+                '/millstream_server.v1.TransactionCoordinatorService/AbortListed',
+                request_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedResponse.FromString,
+                _registered_method=True)
         self.Describe = channel.unary_unary(
                 '/millstream_server.v1.TransactionCoordinatorService/Describe',
                 request_serializer=millstream_dot_v1_dot_transaction__service__pb2.DescribeTransactionRequest.SerializeToString,
@@ -102,6 +107,13 @@ class TransactionCoordinatorServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AbortListed(self, request, context):
+        """Carries out Kafka's WriteTxnMarkers. Like `Abort`, but fails with INVALID_TRANSACTION_STATE if the listed transaction has ended.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Describe(self, request, context):
         """Describes a transactional id.
         """
@@ -138,6 +150,11 @@ def add_TransactionCoordinatorServiceServicer_to_server(servicer, server):
                     servicer.Abort,
                     request_deserializer=millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionResponse.SerializeToString,
+            ),
+            'AbortListed': grpc.unary_unary_rpc_method_handler(
+                    servicer.AbortListed,
+                    request_deserializer=millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedResponse.SerializeToString,
             ),
             'Describe': grpc.unary_unary_rpc_method_handler(
                     servicer.Describe,
@@ -260,6 +277,33 @@ class TransactionCoordinatorService(object):
             '/millstream_server.v1.TransactionCoordinatorService/Abort',
             millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionRequest.SerializeToString,
             millstream_dot_v1_dot_transaction__service__pb2.AbortTransactionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AbortListed(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.TransactionCoordinatorService/AbortListed',
+            millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedRequest.SerializeToString,
+            millstream__server_dot_v1_dot_transaction__services__pb2.AbortListedResponse.FromString,
             options,
             channel_credentials,
             insecure,

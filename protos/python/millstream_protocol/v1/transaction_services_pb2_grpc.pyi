@@ -44,6 +44,8 @@ class TransactionCoordinatorServiceStub:
     """Carries out `TransactionService.EndTransaction` and Kafka's EndTxn."""
     Abort: _grpc.UnaryUnaryMultiCallable[_transaction_service_pb2.AbortTransactionRequest, _transaction_service_pb2.AbortTransactionResponse]
     """Carries out `TransactionService.AbortTransaction`."""
+    AbortListed: _grpc.UnaryUnaryMultiCallable[_transaction_services_pb2.AbortListedRequest, _transaction_services_pb2.AbortListedResponse]
+    """Carries out Kafka's WriteTxnMarkers. Like `Abort`, but fails with INVALID_TRANSACTION_STATE if the listed transaction has ended."""
     Describe: _grpc.UnaryUnaryMultiCallable[_transaction_service_pb2.DescribeTransactionRequest, _transaction_service_pb2.DescribeTransactionResponse]
     """Describes a transactional id."""
     List: _grpc.UnaryUnaryMultiCallable[_transaction_services_pb2.ListShardsRequest, _transaction_service_pb2.ListTransactionsResponse]
@@ -64,6 +66,8 @@ class TransactionCoordinatorServiceAsyncStub(TransactionCoordinatorServiceStub):
     """Carries out `TransactionService.EndTransaction` and Kafka's EndTxn."""
     Abort: _aio.UnaryUnaryMultiCallable[_transaction_service_pb2.AbortTransactionRequest, _transaction_service_pb2.AbortTransactionResponse]  # type: ignore[assignment]
     """Carries out `TransactionService.AbortTransaction`."""
+    AbortListed: _aio.UnaryUnaryMultiCallable[_transaction_services_pb2.AbortListedRequest, _transaction_services_pb2.AbortListedResponse]  # type: ignore[assignment]
+    """Carries out Kafka's WriteTxnMarkers. Like `Abort`, but fails with INVALID_TRANSACTION_STATE if the listed transaction has ended."""
     Describe: _aio.UnaryUnaryMultiCallable[_transaction_service_pb2.DescribeTransactionRequest, _transaction_service_pb2.DescribeTransactionResponse]  # type: ignore[assignment]
     """Describes a transactional id."""
     List: _aio.UnaryUnaryMultiCallable[_transaction_services_pb2.ListShardsRequest, _transaction_service_pb2.ListTransactionsResponse]  # type: ignore[assignment]
@@ -105,6 +109,14 @@ class TransactionCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_transaction_service_pb2.AbortTransactionResponse, _abc.Awaitable[_transaction_service_pb2.AbortTransactionResponse]]:
         """Carries out `TransactionService.AbortTransaction`."""
+
+    @_abc_1.abstractmethod
+    def AbortListed(
+        self,
+        request: _transaction_services_pb2.AbortListedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_transaction_services_pb2.AbortListedResponse, _abc.Awaitable[_transaction_services_pb2.AbortListedResponse]]:
+        """Carries out Kafka's WriteTxnMarkers. Like `Abort`, but fails with INVALID_TRANSACTION_STATE if the listed transaction has ended."""
 
     @_abc_1.abstractmethod
     def Describe(

@@ -151,6 +151,9 @@ class Offsets:
         topic = self._routing.topic(deletion.topic)
         if topic.internal:
             raise ServiceError(Reason.INTERNAL_TOPIC, f"topic {topic.name} is an internal topic")
+        if not self._context.cluster.in_touch():
+            # After a freeze, the request could delete records that were written after its retry.
+            raise ServiceError(Reason.NOT_LEADER, "this broker has no session with the controller")
         leader = self._routing.remote_leader(topic, deletion.partition, forwarded)
         if leader is not None:
             stub = self._peers.stub(self._routing.image, leader)

@@ -1,4 +1,4 @@
-"""The client through which every part of a node reaches the transaction coordinators."""
+"""The client through which a node reaches the transaction coordinators of all nodes."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from millstream.v1 import transaction_service_pb2 as public_pb
 from millstream_metadata.image import Image, NodeState
-from millstream_protocol.errors import Reason
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_protocol.v1.transaction_services_pb2_grpc import TransactionCoordinatorServiceStub
 from millstream_server.cluster.coordinators import coordinator_of, owner_of, retry_while
@@ -18,6 +18,7 @@ from millstream_server.cluster.transactions.shards import (
     ensure_transaction_shards,
     image_with_shards,
 )
+from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.forwarding import forward
 
@@ -25,6 +26,9 @@ from millstream_server.runtime.rpc.forwarding import forward
 _WAIT_S = dict.fromkeys((Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR), 5.0)
 _CALL_TIMEOUT_S = 15.0
 _CREATION_TIMEOUT_MS = 5_000
+# These methods affect whichever producer has the id by then. A node without a session does not send
+# them, because it may have been frozen while the client retried on another node.
+_NEED_SESSION = ("InitProducer", "Abort")
 
 
 class LocalTransactions(Protocol):
@@ -81,11 +85,11 @@ class TransactionCoordinators:
         return response.number
 
     async def end(
-        self, request: public_pb.EndTransactionRequest, *, keep_epoch: bool
+        self, request: public_pb.EndTransactionRequest
     ) -> public_pb.EndTransactionResponse:
-        """Commit or abort a transaction. ``keep_epoch`` is true for Kafka's clients."""
+        """Commit or abort a transaction, and return the epoch of the next one."""
         response: public_pb.EndTransactionResponse = await self._ask(
-            "End", request.transactional_id, pb.EndRequest(request=request, keep_epoch=keep_epoch)
+            "End", request.transactional_id, pb.EndRequest(request=request)
         )
         return response
 
@@ -96,6 +100,16 @@ class TransactionCoordinators:
             "Abort", transactional_id, request
         )
         return response.transaction
+
+    async def abort_listed(self, listed: public_pb.Transaction) -> None:
+        """Abort a transaction that ``list`` has returned, but not a later one of its producer."""
+        request = pb.AbortListedRequest(transaction=listed)
+        try:
+            await self._ask("AbortListed", listed.transactional_id, request)
+        except ServiceError as error:
+            if error.reason is not Reason.UNSUPPORTED:
+                raise
+            await self.abort(listed.transactional_id)  # Release 0.3.0 has only this method.
 
     async def describe(self, transactional_id: str) -> public_pb.Transaction:
         """Describe a transactional id, including topics and groups that the client may not see."""
@@ -136,6 +150,8 @@ class TransactionCoordinators:
             raise unknown_id(transactional_id, from_producer=method in ("Join", "End"))
 
         async def attempt() -> Any:
+            if method in _NEED_SESSION and not self._plane.in_touch():
+                raise out_of_touch()
             _, owner = coordinator_of(self._plane.image, transactional_id)
             return await self._call(owner, method, request)
 
@@ -146,7 +162,8 @@ class TransactionCoordinators:
             return await self._local.answer(method, request)
         stub = TransactionCoordinatorServiceStub(self._channels.to(owner.node_id, owner.address))
         send: Callable[..., Awaitable[Any]] = getattr(stub, method)
-        call = forward(send, request, None, _CALL_TIMEOUT_S)
+        too_old = f"node {owner.node_id} runs a release without the method {method}"
+        call = forward(send, request, None, _CALL_TIMEOUT_S, if_unimplemented=too_old)
         return await unless_fenced(call, owner.node_id, self._image)
 
     def _image(self) -> Image:

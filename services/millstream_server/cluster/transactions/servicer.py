@@ -45,7 +45,7 @@ class TransactionServicer:
         self, request: pb.EndTransactionRequest, caller: Caller
     ) -> pb.EndTransactionResponse:
         """Commit or abort a producer's transaction."""
-        return await self._coordinators.end(request, keep_epoch=False)
+        return await self._coordinators.end(request)
 
     async def list_transactions(
         self, request: pb.ListTransactionsRequest, caller: Caller

@@ -108,6 +108,12 @@ class TransactionCalls:
             transaction=describe(name, aborted, self._plane.image, self.node_id)
         )
 
+    async def _abort_listed(self, request: pb.AbortListedRequest) -> pb.AbortListedResponse:
+        listed = request.transaction
+        name, started_ms = listed.transactional_id, listed.start_timestamp_ms
+        await self._shard(name).call(lambda core, now: core.abort_started_at(name, started_ms, now))
+        return pb.AbortListedResponse()
+
     async def _describe(
         self, request: public_pb.DescribeTransactionRequest
     ) -> public_pb.DescribeTransactionResponse:
@@ -195,6 +201,7 @@ _METHODS: dict[str, Callable[[TransactionCalls, Any], Any]] = {
     "Join": TransactionCalls._join,
     "End": TransactionCalls._end,
     "Abort": TransactionCalls._abort,
+    "AbortListed": TransactionCalls._abort_listed,
     "Describe": TransactionCalls._describe,
     "List": TransactionCalls._list,
 }

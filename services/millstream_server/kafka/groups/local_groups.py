@@ -15,6 +15,7 @@ from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionReque
 from millstream_server.cluster.coordinators import retry_while
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
+from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
@@ -131,4 +132,8 @@ class LocalGroups:
     def _shard(self, group_id: str) -> GroupRuntime:
         if not self._plane.image.shards:  # FindCoordinator creates them
             raise ServiceError(Reason.NOT_COORDINATOR, "no group has been used in this cluster yet")
+        if not self._plane.in_touch():
+            # This error is not retried here. The node may have been frozen, and an old commit must
+            # not overwrite the offsets that the client has committed since.
+            raise out_of_touch()
         return self._own_coordinator().shards.of_group(group_id)

@@ -78,6 +78,11 @@ class KafkaServer:
         for connection in tuple(self._connections):
             connection.abort()
 
+    def drop_all(self, reason: str) -> None:
+        """Close all connections at once, and abandon their requests."""
+        for connection in tuple(self._connections):
+            connection.drop(reason)
+
     def admit(self, connection: Connection) -> None:
         """See ``Port``."""
         strangers = self._strangers

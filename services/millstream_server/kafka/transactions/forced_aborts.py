@@ -11,8 +11,10 @@ from collections.abc import Iterable
 from millstream.v1 import transaction_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.cluster.transactions.hanging import HangingTransactions
+from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerPartitionResult,
@@ -30,7 +32,13 @@ from millstream_server.runtime.rpc.audit import AuditLine, clipped
 class ForcedAborts:
     """Serves WriteTxnMarkers on every node, whichever node leads the partition."""
 
-    def __init__(self, coordinators: TransactionCoordinators, hanging: HangingTransactions) -> None:
+    def __init__(
+        self,
+        plane: MetadataPlane,
+        coordinators: TransactionCoordinators,
+        hanging: HangingTransactions,
+    ) -> None:
+        self._plane = plane
         self._coordinators = coordinators
         self._hanging = hanging
 
@@ -68,6 +76,8 @@ class ForcedAborts:
         if marker.transaction_result:
             raise ServiceError(Reason.INVALID_REQUEST, "only its producer can commit a transaction")
         producer = producer_epoch(marker.producer_id, marker.producer_epoch)
+        if not self._plane.in_touch():  # After a freeze, another transaction may be open.
+            raise out_of_touch()
         filters = pb.ListTransactionsRequest(producer_ids=[producer.producer_id])
         for found in await self._coordinators.list(filters):
             if not any((one.topic, one.partition) == (topic, number) for one in found.partitions):
@@ -81,7 +91,7 @@ class ForcedAborts:
                         Reason.INVALID_PRODUCER_EPOCH,
                         f"the open transaction has the epoch {found.producer.epoch}",
                     )
-                await self._coordinators.abort(found.transactional_id)
+                await self._coordinators.abort_listed(found)
                 return
         await self._hanging.abort_by_producer(topic, number, producer)
 

@@ -15,12 +15,10 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_protocol.v1 import transaction_services_pb2 as pb
-from millstream_server.cluster.coordinators import check_group_id, coordinator_of
+from millstream_server.cluster.coordinators import check_group_id
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import lacks_any
-from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
-from millstream_server.cluster.transactions.ids import check_transactional_id
 from millstream_server.kafka.protocol.messages.add_offsets_to_txn import (
     AddOffsetsToTxnRequest,
     AddOffsetsToTxnResponse,
@@ -38,6 +36,7 @@ from millstream_server.kafka.protocol.messages.init_producer_id import (
 )
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.kafka.transactions.errors import code_for, may_retry
+from millstream_server.kafka.transactions.local_coordinator import LocalCoordinator
 from millstream_server.kafka.transactions.producer_ids import NONE, allocate, no_id
 
 _log = structlog.get_logger()
@@ -50,16 +49,11 @@ class Producers:
     """Serves the producers of the transactional ids that this node coordinates."""
 
     def __init__(
-        self,
-        plane: MetadataPlane,
-        images: FreshImages,
-        node_id: int,
-        coordinators: TransactionCoordinators,
+        self, plane: MetadataPlane, images: FreshImages, coordinator: LocalCoordinator
     ) -> None:
         self._plane = plane
         self._images = images
-        self._node_id = node_id
-        self._coordinators = coordinators
+        self._coordinator = coordinator
 
     async def init(self, request: InitProducerIdRequest, call: Call) -> InitProducerIdResponse:
         """Serve InitProducerId. A running producer sends its id and its epoch (KIP-360)."""
@@ -74,8 +68,7 @@ class Producers:
         try:
             if request.producer_id != NONE:
                 twin.current.CopyFrom(producer_epoch(request.producer_id, request.producer_epoch))
-            await self._check_coordinator(request.transactional_id)
-            given = (await self._coordinators.init_producer(twin)).producer
+            response = await self._coordinator.call("InitProducer", twin.transactional_id, twin)
         except ServiceError as error:
             if not may_retry(error):  # The response has no field for the reason.
                 _log.warning(
@@ -86,6 +79,7 @@ class Producers:
                     host=call.host,
                 )
             return no_id(code_for(error, knows_producer_fenced=call.version >= _INIT_KNOWS_FENCED))
+        given = response.producer
         return InitProducerIdResponse(producer_id=given.producer_id, producer_epoch=given.epoch)
 
     async def add_partitions(
@@ -137,8 +131,8 @@ class Producers:
                 producer=producer_epoch(request.producer_id, request.producer_epoch),
                 commit=request.committed,
             )
-            await self._check_coordinator(request.transactional_id)
-            await self._coordinators.end(twin, keep_epoch=True)
+            end = pb.EndRequest(request=twin, keep_epoch=True)
+            await self._coordinator.call("End", twin.transactional_id, end)
         except ServiceError as error:
             return EndTxnResponse(error_code=_code(error, call))
         return EndTxnResponse()
@@ -148,33 +142,10 @@ class Producers:
     ) -> ErrorCode:
         try:
             join.producer.CopyFrom(producer_epoch(producer_id, epoch))
-            await self._check_coordinator(join.transactional_id)
-            await self._coordinators.join(join)
+            await self._coordinator.call("Join", join.transactional_id, join)
         except ServiceError as error:
             return _code(error, call)
         return ErrorCode.NONE
-
-    async def _check_coordinator(self, transactional_id: str) -> None:
-        """Raises ServiceError NOT_COORDINATOR if another node owns the id's shard.
-
-        A client looks for its coordinator only after an error, so it would pay for forwarding with
-        every request. Each hop is also one more place where an EndTxn can be delayed.
-        """
-        check_transactional_id(transactional_id)
-        if self._is_elsewhere(transactional_id):
-            # The node that answered FindCoordinator may have had a newer image.
-            await self._images.catch_up()
-            if self._is_elsewhere(transactional_id):
-                raise ServiceError(Reason.NOT_COORDINATOR, "another node coordinates this id")
-
-    def _is_elsewhere(self, transactional_id: str) -> bool:
-        image = self._plane.image
-        if not image.transaction_shards:
-            return False
-        try:
-            return coordinator_of(image, transactional_id)[1].node_id != self._node_id
-        except ServiceError:  # ``TransactionCoordinators`` waits for the next owner.
-            return False
 
 
 def partitions_response(

@@ -2,7 +2,10 @@
 
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.cluster.transactions.coordinators import (
+    LocalTransactions,
+    TransactionCoordinators,
+)
 from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.protocol.denials import nothing_to_deny, whole
@@ -19,6 +22,7 @@ from millstream_server.kafka.protocol.route import Route
 from millstream_server.kafka.transactions import denials
 from millstream_server.kafka.transactions.descriptions import Descriptions
 from millstream_server.kafka.transactions.forced_aborts import ForcedAborts
+from millstream_server.kafka.transactions.local_coordinator import LocalCoordinator
 from millstream_server.kafka.transactions.overtaking import Overtaking
 from millstream_server.kafka.transactions.producers import Producers
 from millstream_server.runtime.rpc.access import (
@@ -38,11 +42,12 @@ def transaction_routes(
     plane: MetadataPlane,
     images: FreshImages,
     node_id: int,
+    local: LocalTransactions | None,
     coordinators: TransactionCoordinators,
     hanging: HangingTransactions,
 ) -> list[DirectRoute]:
     """Every node serves these requests, because clients treat every node as a broker."""
-    producers = Producers(plane, images, node_id, coordinators)
+    producers = Producers(plane, images, LocalCoordinator(plane, images, local))
     descriptions = Descriptions(plane, node_id, coordinators)
     of_producers = [
         Route(
@@ -91,7 +96,7 @@ def transaction_routes(
         ),
         Route(
             write_txn_markers.API,
-            ForcedAborts(coordinators, hanging).write_markers,
+            ForcedAborts(plane, coordinators, hanging).write_markers,
             Operation.ALTER,
             always(CLUSTER),
             denials.markers,

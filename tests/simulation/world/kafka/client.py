@@ -29,24 +29,45 @@ class Leader(NamedTuple):
 
 
 class _Socket:
-    """The client's end of a connection. After one timeout it is closed, as in Kafka's clients."""
+    """The client's end of a connection. After one timeout it is closed, as in Kafka's clients.
+
+    A paused node does not notice that, as if a child process or a proxy kept the socket open. It
+    reads the stale requests when it resumes.
+    """
 
     def __init__(self, world: World, process: Process, port: Any) -> None:
+        self._world = world
         self._process = process
+        self._timed_out = False
         self.connection = world.network.connect(process, port)
         self.connection.client_calls[self] = None
         self._carrier = SimCarrier(port, self.connection, self._receive)
         self._sent = 0
         self._pending: deque[tuple[int, Any, Any, asyncio.Future[Any]]] = deque()
 
+    @property
+    def is_open(self) -> bool:
+        return not (self._timed_out or self.connection.broken)
+
     def send(self, request: Any, timeout_s: float, response: "asyncio.Future[Any]") -> None:
         self._sent += 1
-        timer = self._process.call_in(timeout_s, self.connection.break_up, "the request timed out")
+        timer = self._process.call_in(timeout_s, self._time_out)
         self._pending.append((self._sent, request, timer, response))
         data = encoded_request(request, self._sent, self._process.host)
         self.connection.up.send(self._carrier.receive, data)
 
+    def _time_out(self) -> None:
+        connection, why = self.connection, "the request timed out"
+        self._timed_out = True
+        if connection.server.process.paused and connection.up.is_empty:
+            self._world.count("kafka_stale_requests")
+            self.connection_lost(why)
+        else:
+            connection.break_up(why)
+
     def _receive(self, data: bytes) -> None:
+        if self._timed_out:
+            return
         expected, request, timer, future = self._pending.popleft()
         timer.cancel()
         number, response = decoded_response(data, request.__api_key__, request.__version__)
@@ -100,7 +121,7 @@ class KafkaClient:
 
     def _socket(self, host: str) -> _Socket | None:
         socket = self._sockets.get(host)
-        if socket is not None and not socket.connection.broken:
+        if socket is not None and socket.is_open:
             return socket
         network = self.world.network
         port = network.servers.get(f"{host}:{KAFKA_PORT}")

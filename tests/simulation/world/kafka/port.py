@@ -39,9 +39,22 @@ class SimKafkaPort:
     def stop(self) -> None:
         """Close every connection once its pending requests are answered."""
         self.accepting = False
-        for connection in [one for one in self._network.connections if one.server is self]:
-            for carrier in tuple(connection.server_calls):
-                carrier.refuse("the node stops")
+        for carrier in self._carriers():
+            carrier.refuse("the node stops")
+
+    def drop_all(self, reason: str) -> None:
+        """Close every connection at once, and abandon its requests."""
+        for carrier in self._carriers():
+            carrier.connection_lost()
+            carrier.refuse(reason)
+
+    def _carriers(self) -> list["SimCarrier"]:
+        return [
+            carrier
+            for connection in self._network.connections
+            if connection.server is self
+            for carrier in connection.server_calls
+        ]
 
 
 class SimCarrier:

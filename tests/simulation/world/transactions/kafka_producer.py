@@ -1,7 +1,7 @@
 """A transactional producer of Kafka's protocol, whose transactions all have the same epoch.
 
-A broker cannot tell a late request of one such transaction from a request of the next one. So this
-producer asks for a new epoch after a transaction in which a request's outcome remained unknown.
+Like Kafka's clients, it keeps its epoch after it has retried a request. It asks for a new epoch
+only after a failed batch or a failed EndTxn.
 """
 
 import asyncio
@@ -58,6 +58,8 @@ class KafkaProducer:
         self._incarnation = stage.ledger.new_producer(plan.transactional_id, keeps_epoch=True)
         self._identity = {"producer_id": -1, "producer_epoch": -1}
         self._needs_epoch = True
+        # Whether an attempt of the last request to a coordinator had an unknown outcome.
+        self._in_doubt = False
         self._sequences: dict[Place, int] = defaultdict(int)
         self._coordinators: dict[str, str | None] = {}
         # Set by a fault: the network holds the next Produce request for this long. If
@@ -101,12 +103,11 @@ class KafkaProducer:
             await asyncio.sleep(random.uniform(0, plan.work_s))
         if commit := commit and random.random() >= plan.abort_share:
             self._ledger.commit_requested(transaction)
-        needed_epoch, self._needs_epoch = self._needs_epoch, False
         _, code = await self._ask("end_txn", committed=commit)
         ended = code is ErrorCode.none
-        if commit and (ended or not self._needs_epoch):
+        if commit and (ended or not self._in_doubt):
             self._ledger.answered(transaction, committed=ended)
-        self._needs_epoch |= needed_epoch or not ended
+        self._needs_epoch |= not ended
         if commit and ended:
             self._stage.world.count("kafka_transactions_committed")
         return commit and ended
@@ -122,6 +123,7 @@ class KafkaProducer:
         key, key_type = (GROUP_ID, 0) if api == "txn_offset_commit" else (name, _TRANSACTION_KEY)
         values |= {"transactional_id": name, **self._identity}
         values |= {f"v3_and_below_{field}": value for field, value in values.items()}
+        self._in_doubt = False
         end_s = self._ledger.now_s() + self._plan.patience_ms / 1000
         while self._ledger.now_s() < end_s:
             if self._coordinators.get(key) is None:
@@ -133,7 +135,7 @@ class KafkaProducer:
                     client.last_error = f"{api}: {code.name}"
                     client.world.count(f"kafka_error_{api}_{code.name}")
                 if code in _IN_DOUBT:
-                    self._needs_epoch, self._coordinators[key] = True, None
+                    self._in_doubt, self._coordinators[key] = True, None
                 elif code is not ErrorCode.concurrent_transactions:
                     return response, code
             await client.back_off()

@@ -126,6 +126,18 @@ def _late_markers(random: Random) -> Plan:
     return _plan(faults, replace(_KAFKA, pause_s=0.01, work_s=0.02, abort_share=0.5))
 
 
+def _thawed_coordinators(random: Random) -> Plan:
+    """Coordinators are frozen in turn until their clients have continued on the other one. They
+    then read the old requests, and get their shards back, in the middle of later transactions."""
+    faults = [
+        Fault(at, "pause_coordinator", turn, lasts_s=random.uniform(4.5, 5.5))
+        for turn, at in _times(random, 2, 8.0)
+    ]
+    busy = replace(_KAFKA, pause_s=0.01, work_s=0.8, abort_share=0.5)
+    programs = (replace(busy, transactional_id=f"kafka{number}") for number in range(6))
+    return _with_processors(_plan(faults, *programs), random.choice(("classic", "consumer")))
+
+
 def _unanswered_commits(random: Random) -> Plan:
     """Producers receive no responses for longer than they wait, or until they are replaced."""
     faults = []
@@ -196,5 +208,6 @@ TRANSACTION_SCENES: dict[str, Callable[[Random], Plan]] = {
         _processors_cut_off,
         _undeliverable_batches,
         _compacted_transactions,
+        _thawed_coordinators,
     )
 }

@@ -124,6 +124,10 @@ class TransactionOffsets:
         FENCED_MEMBER_EPOCH, or an error of ``_check_open``.
         """
         self._check_open(joined)
+        if joined.watch.newest is not None:
+            # The client may have retried the request and continued with the same epoch. A slow
+            # join then confirms the next transaction, whose offsets this one must not overwrite.
+            raise ServiceError(Reason.THROTTLED, "a transaction ended during the request; retry it")
         group = self._state.group(sender.group_id)
         named = sender.member_id or sender.instance_id
         if sender.generation >= 0 or (named and group is not None and group.member_count):
