@@ -105,8 +105,11 @@ def test_a_commit_that_its_outcome_overtakes_stores_nothing(shard, commits, reas
         shard.end(number=1)
         with refused(reason):
             handlers.overwrite(JoinedCommit(watch, 2), NOBODY, offsets, shard.now)
+        # Only the epoch of an SDK's producer proves that the next transaction was meant.
+        with refused("THROTTLED"):
+            handlers.overwrite(JoinedCommit(watch, 3), NOBODY, offsets, shard.now)
         assert not shard.unstable
-        shard.store(handlers.overwrite(JoinedCommit(watch, 3), NOBODY, offsets, shard.now))
+        shard.store(handlers.commit(JoinedCommit(watch, 3), "", 0, offsets, {}, shard.now))
     assert shard.unstable
 
 

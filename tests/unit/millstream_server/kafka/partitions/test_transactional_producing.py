@@ -97,3 +97,9 @@ def test_recompression_keeps_the_producer_and_the_transactional_attribute(produc
     [batch] = kafka_batches_in([ask(client, producer.topic.fetch(0, wait_s=20)).records])
     assert batch.compression_type == batch.CODEC_GZIP
     assert (batch.producer_id, batch.is_transactional) == (producer.producer_id, True)
+
+
+def test_a_rejected_batch_does_not_fail_the_next_transaction(producer):
+    assert producer.send(0) == ErrorCode.invalid_txn_state
+    producer.add_partition()
+    assert producer.send(1) == ErrorCode.none

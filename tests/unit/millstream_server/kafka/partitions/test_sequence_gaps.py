@@ -1,0 +1,35 @@
+"""No kind of rejected batch blocks the later batches of its producer for good."""
+
+from kio.schema.errors import ErrorCode
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.kafka.partitions.sequence_gaps import SequenceGaps
+
+PARTITION = ("logs", 0)
+FIRST, SECOND = (7, 0, 0, 1), (7, 0, 1, 1)
+
+
+def inherited(reason):
+    gaps = SequenceGaps()
+    gaps.note(PARTITION, FIRST, ServiceError(reason, "rejected"))
+    return gaps.take(PARTITION, SECOND)
+
+
+def test_a_batch_inherits_only_errors_that_its_producer_retries():
+    # Produce never fails for these reasons.
+    others = {
+        Reason.STALE_MEMBER_EPOCH,
+        Reason.STALE_NODE_EPOCH,
+        Reason.UNRELEASED_INSTANCE,
+        Reason.VERSION_CONFLICT,
+    }
+    passed_on = set(filter(inherited, Reason)) - others
+    assert {Reason.NOT_LEADER, Reason.NOT_ENOUGH_REPLICAS, Reason.LOG_DAMAGED} <= passed_on
+    assert not {reason for reason in passed_on if not ErrorCode(reason.kafka_code).retriable}
+
+
+def test_the_retry_of_a_batch_passes_although_its_predecessor_was_never_retried():
+    gaps = SequenceGaps()
+    for batch in (FIRST, SECOND):
+        gaps.note(PARTITION, batch, ServiceError(Reason.NOT_LEADER, "rejected"))
+    assert gaps.take(PARTITION, SECOND) is None
