@@ -220,6 +220,40 @@ def test_a_failover_keeps_the_timeout_even_if_the_clocks_differ(clock_ms, left_m
     assert bench.shard.next_timer_ms() == bench.now.monotonic_ms + left_ms
 
 
+def test_the_timeout_counts_from_the_first_partition_after_every_failover():
+    bench = Bench()
+    producer = bench.init()
+    for partition in (A, B):
+        bench.wait(200)
+        bench.join(producer, partition)
+        bench.wait(100)
+        bench.fail_over()
+    bench.wait(TIMEOUT_MS - 401)
+    assert not bench.outcomes
+    bench.wait(1)
+    assert bench.outcomes == [Outcome.TIMED_OUT]
+
+
+def test_a_transaction_that_timed_out_without_an_owner_is_aborted_at_once():
+    bench, _ = opened()
+    bench.fail_over(2 * TIMEOUT_MS)
+    bench.wait(0)
+    assert bench.outcomes == [Outcome.TIMED_OUT]
+
+
+@pytest.mark.parametrize(("clock_ms", "passed_ms"), [(0, 400), (600, 1_000), (-(10**5), 0)])
+def test_the_expiry_of_an_id_counts_from_its_last_change_after_a_failover(clock_ms, passed_ms):
+    bench, producer = opened()
+    bench.wait(100)
+    bench.end(producer)
+    bench.wait(100)
+    bench.complete()
+    bench.wait(400)
+    bench.fail_over(clock_ms)
+    left_ms = bench.shard.next_timer_ms() - bench.now.monotonic_ms
+    assert left_ms == CONFIG.id_expiration_ms - passed_ms
+
+
 def test_a_new_owner_writes_the_markers_again_however_long_that_takes():
     bench, producer = opened()
     bench.end(producer)

@@ -52,6 +52,22 @@ async def test_idle_request_sessions_are_ended_by_a_command(bench: ControllerBen
     assert opened not in bench.controller.image.sessions
 
 
+async def test_a_new_controller_gives_request_sessions_one_whole_idle_time(
+    bench: ControllerBench,
+) -> None:
+    request = pb.ExecuteRequest(open_request_session=public.OpenRequestSessionRequest())
+    opened = (await bench.controller.execute(request)).open_request_session.session_id
+    await bench.liveness.expire_request_sessions()
+    bench.consensus.depose(OTHER)
+    bench.clock.advance(3_000_000)
+    bench.consensus.lead()
+    await bench.active()
+    for passed_ms, is_open in ((0, True), (3_599_999, True), (1, False)):
+        bench.clock.advance(passed_ms)
+        await bench.liveness.expire_request_sessions()
+        assert (opened in bench.controller.image.sessions) == is_open
+
+
 async def test_many_writes_at_once_are_all_decided(bench: ControllerBench) -> None:
     for node_id in (1, 2, 3):
         await bench.live(node_id)

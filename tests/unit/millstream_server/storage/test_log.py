@@ -206,6 +206,19 @@ def test_silent_producers_expire_in_answers_only() -> None:
     assert appender.log.producers == state
 
 
+@pytest.mark.parametrize("restarted", [False, True])
+def test_a_new_leader_gives_each_producer_one_whole_expiry_time(restarted: bool) -> None:
+    config = LogConfig(preallocate_bytes=0, producer_expiry_ms=1000)
+    appender, batch = Appender(config=config), make_batch(producer_id=2, base_sequence=0)
+    appender.append(batch)
+    appender.log.check_producers([batch.header], 0)
+    log = Appender(appender.files.copy(), config).log if restarted else appender.log
+    log.epoch_begun(log.epochs)
+    assert log.checks_sequence(2, 9_000)
+    retries = [log.check_producers([batch.header], now_ms)[0] for now_ms in (9_000, 10_000, 11_001)]
+    assert [retry.decision is Decision.DUPLICATE_HIT for retry in retries] == [True, True, False]
+
+
 @pytest.mark.parametrize("append_time", [False, True])
 def test_an_offset_is_found_by_time(append_time: bool) -> None:
     config = LogConfig(
