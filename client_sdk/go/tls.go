@@ -4,8 +4,12 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
+	"regexp"
 	"strings"
 )
+
+// The markers of PKCS #8 and of OpenSSL's traditional format.
+var encryptedKey = regexp.MustCompile("BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED")
 
 // LoadTLS builds a configuration for [WithTLS] from PEM files. An empty caFile selects the system's
 // certificate authorities (CAs). If certFile and keyFile are empty, the client presents no
@@ -29,6 +33,9 @@ func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	if certFile != "" || keyFile != "" {
 		certificate, err := tls.LoadX509KeyPair(certFile, keyFile)
 		if err != nil {
+			if key, readErr := os.ReadFile(keyFile); readErr == nil && encryptedKey.Match(key) {
+				return nil, newError("INVALID_CONFIG", "the key %q is encrypted, and keys with a passphrase are not supported: decrypt it with `openssl pkey -in KEY -out NEW_KEY`", keyFile)
+			}
 			return nil, newError("INVALID_CONFIG", "the certificate %q with the key %q cannot be used: %v", certFile, keyFile, err)
 		}
 		config.Certificates = []tls.Certificate{certificate}

@@ -20,10 +20,13 @@ def node_name(cluster_id: str, node_id: int) -> str:
 class Authority:
     """Issues certificates into a folder."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, parent: "Authority | None" = None) -> None:
+        """With a ``parent``, this is an intermediate CA, and ``ca`` lacks the root."""
         self._folder = folder
         self._folder.mkdir(parents=True, exist_ok=True)
-        self._authority = trustme.CA()
+        self._authority: trustme.CA = (
+            parent._authority.create_child_ca() if parent else trustme.CA()
+        )
         self.ca = folder / "ca.pem"
         self._authority.cert_pem.write_to_path(str(self.ca))
 

@@ -205,8 +205,10 @@ def frozen_broker(pool, cluster):
 
 @pytest.fixture(scope="module")
 def tls_node(tmp_path_factory):
-    """The address of a node with mutual TLS, and the keys of a client that it accepts."""
-    authority = Authority(tmp_path_factory.mktemp("authority"))
+    """The address of a node with mutual TLS, and the keys of a client that it accepts. Both trust
+    only an intermediate CA."""
+    root = Authority(tmp_path_factory.mktemp("root"))
+    authority = Authority(tmp_path_factory.mktemp("authority"), root)
     keys = authority.client()
     path = Path(keys["ssl.key.location"])  # Java reads only PKCS #8
     key = load_pem_private_key(path.read_bytes(), None)

@@ -1,11 +1,14 @@
 """Credentials and denials in the Go, TypeScript and Java SDKs."""
 
 import uuid
+from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives import serialization
 
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import security_service_pb2 as pb
+from tests.fakes.certificate_authority import Authority
 from tests.sdks.driver import DriverError, poll_until, record, values
 from tests.sdks.languages import LANGUAGES
 from tests.security.secured import acl, secured_cluster
@@ -262,3 +265,14 @@ def test_a_denial_names_the_principal_operation_and_topic(
     # Go uses Produce and Fetch, whose results for single partitions have no ErrorInfo.
     assert error["principal"] == ("" if language == "go" and visible else f"User:{name}")
     assert f"User:{name}" in error["message"]
+
+
+def test_an_encrypted_private_key_is_named_as_the_cause(driver, tmp_path):
+    settings = Authority(tmp_path).client()
+    path, formats = Path(settings["ssl.key.location"]), serialization.PrivateFormat
+    key = serialization.load_pem_private_key(path.read_bytes(), None)
+    encryption = serialization.BestAvailableEncryption(b"phrase")
+    for key_format in (formats.PKCS8, formats.TraditionalOpenSSL):
+        path.write_bytes(key.private_bytes(serialization.Encoding.PEM, key_format, encryption))
+        with pytest.raises(DriverError, match="is encrypted, and keys with a passphrase"):
+            driver.producer(**settings)

@@ -5,14 +5,18 @@ Existing connections are not affected. If the new files are unusable, for exampl
 last usable ones stay in use.
 """
 
+import re
 import ssl
 
 from millstream._client.config import ClientConfig
 from millstream._client.secrets import masked
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
+from millstream.transport.tls_context import new_context
 
 _log = get_logger("millstream")
+# The markers of PKCS #8 and of OpenSSL's traditional format.
+_ENCRYPTED = re.compile(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED")
 
 
 class Credentials:
@@ -71,9 +75,8 @@ def _read(setting: str, path: str) -> bytes | None:
 
 
 def _load(config: ClientConfig) -> ssl.SSLContext:
-    """Load the files. Raises InvalidConfigError for bad certificates or a mismatched key."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    """Load the files. Raises InvalidConfigError for bad certificates or an unusable key."""
+    context = new_context(ssl.PROTOCOL_TLS_CLIENT)
     context.set_alpn_protocols(["h2"])
     certificate, key = config.ssl_certificate_location, config.ssl_key_location
     try:
@@ -81,6 +84,11 @@ def _load(config: ClientConfig) -> ssl.SSLContext:
             # An empty password keeps OpenSSL from prompting for one at the terminal.
             context.load_cert_chain(certificate, key, password=lambda: b"")
     except (OSError, ValueError):
+        if _ENCRYPTED.search(_read("ssl.key.location", key) or b""):
+            raise InvalidConfigError(
+                f"ssl.key.location {key} is encrypted, and keys with a passphrase are not "
+                "supported: decrypt it with `openssl pkey -in KEY -out NEW_KEY`"
+            ) from None
         raise InvalidConfigError(
             f"{certificate} and {key} are not a matching certificate and private key"
         ) from None

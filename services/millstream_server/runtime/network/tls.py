@@ -11,6 +11,7 @@ import grpc
 from msgspec import Struct
 
 from millstream.transport import Channel
+from millstream.transport.tls_context import new_context
 from millstream_server.runtime.network.addresses import is_host
 from millstream_server.runtime.network.channels import ChannelOptions
 from millstream_server.runtime.network.node_name import NodeName, is_dns_label, named_node
@@ -67,8 +68,7 @@ def load_listener_tls(files: TlsFiles) -> ListenerTls:
     contents = read_files(files)
     server = _context(ssl.PROTOCOL_TLS_SERVER, files)
     # This client trusts the certificate itself, and so checks only its validity period and purpose.
-    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    client = new_context(ssl.PROTOCOL_TLS_CLIENT)
     try:
         client.load_verify_locations(files.certificate)
     except OSError:
@@ -182,12 +182,11 @@ def _presented(server: ssl.SSLContext, client: ssl.SSLContext, rejection: str) -
 
 
 def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
-    context = ssl.SSLContext(protocol)
+    context = new_context(protocol)
     is_server = protocol == ssl.PROTOCOL_TLS_SERVER
     # With CERT_OPTIONAL, a certificate that the client does present must still be valid.
     is_optional = is_server and files.client_certificate_optional
     context.verify_mode = ssl.CERT_OPTIONAL if is_optional else ssl.CERT_REQUIRED
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["h2", "http/1.1"] if is_server else ["h2"])
     try:
         # Without an empty password, OpenSSL would ask for one at the terminal.

@@ -107,3 +107,13 @@ def test_cluster_ids_that_names_cannot_hold(bad: str) -> None:
 @pytest.mark.parametrize("number", ["0", "07", "-1", "", "x", "٣", "1 "])
 def test_node_ids_in_other_spellings_name_no_node(number: str) -> None:
     assert named_node([f"node-{number}.c.millstream.internal"]) is None
+
+
+def test_an_intermediate_ca_is_trusted_without_its_root_and_its_siblings(
+    authority: Authority, tmp_path: Path
+) -> None:
+    issuer, sibling = (Authority(tmp_path / name, authority) for name in ("issuer", "sibling"))
+    name = node_name(CLUSTER, 2)
+    assert load(issuer, issuer.issue("node", name)).name == NodeName(CLUSTER, 2)
+    for other in (authority, sibling):
+        assert "would reject" in refusal(issuer, other.issue("node", name))

@@ -9,6 +9,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from typing import BinaryIO
 from urllib.parse import urlsplit, urlunsplit
 
+from millstream.transport.tls_context import new_context
 from millstream_server.security.config import JwtConfig
 
 BYTES_MAX = 1024 * 1024
@@ -42,7 +43,12 @@ def read_jwks(config: JwtConfig, timeout_s: float) -> bytes:
 
 def tls_context(config: JwtConfig) -> ssl.SSLContext:
     """Return a context that verifies the provider's certificate and host name."""
-    return ssl.create_default_context(cafile=config.jwks_ca_file or None)
+    context = new_context(ssl.PROTOCOL_TLS_CLIENT)
+    if config.jwks_ca_file:
+        context.load_verify_locations(config.jwks_ca_file)
+    else:
+        context.load_default_certs()
+    return context
 
 
 def _get(connection: HTTPConnection, target: str) -> bytes:

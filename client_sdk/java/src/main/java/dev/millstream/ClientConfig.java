@@ -6,6 +6,9 @@ import io.grpc.TlsChannelCredentials;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
 import java.io.File;
 import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.List;
 
 /** The keys of all clients. */
@@ -67,6 +70,7 @@ class ClientConfig {
       }
       if (!key.isEmpty()) {
         tls.keyManager(new File(certificate), new File(key));
+        rejectEncrypted(key);
       }
       ChannelCredentials credentials = tls.build();
       // Only a channel builder parses the files. It connects to nothing.
@@ -75,6 +79,18 @@ class ClientConfig {
     } catch (IOException | IllegalArgumentException error) {
       throw ConfigKeys.invalid(
           "the ssl files must be readable PEM, the key in PKCS #8: " + error.getMessage());
+    }
+  }
+
+  /** Looks for the markers of PKCS #8 and of OpenSSL's traditional format. */
+  private static void rejectEncrypted(String key) throws IOException {
+    String pem = Files.readString(Path.of(key), StandardCharsets.ISO_8859_1);
+    if (pem.contains("BEGIN ENCRYPTED PRIVATE KEY") || pem.contains("Proc-Type: 4,ENCRYPTED")) {
+      throw ConfigKeys.invalid(
+          "ssl.key.location "
+              + key
+              + " is encrypted, and keys with a passphrase are not supported:"
+              + " decrypt it with `openssl pkey -in KEY -out NEW_KEY`");
     }
   }
 }
