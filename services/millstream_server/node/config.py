@@ -181,7 +181,10 @@ class NodeConfig(BaseModel):
         "jwt.issuer", "", "The exact value of a JWT's iss claim. Required with a JWKS."
     )
     jwt_audience: str = _key(
-        "jwt.audience", "", "The value that a JWT's aud claim must contain. Required with a JWKS."
+        "jwt.audience",
+        "",
+        "Audiences, separated by commas. A JWT's aud claim must contain one of them. Required "
+        "with a JWKS.",
     )
     jwt_principal_claim: str = _key(
         "jwt.principal.claim",
@@ -556,7 +559,7 @@ class NodeConfig(BaseModel):
             split_override_key(key)
         return values
 
-    @field_validator(*_LISTS_OF_LISTENERS, mode="before")
+    @field_validator(*_LISTS_OF_LISTENERS, "jwt_audience", mode="before")
     @classmethod
     def _join_list(cls, value: object) -> object:
         return ",".join(map(str, value)) if isinstance(value, list | tuple) else value

@@ -21,6 +21,12 @@ class JwtConfig(Struct, frozen=True):
     jwks_ca_file: str
     jwks_refresh_ms: int
 
+    @property
+    def audiences(self) -> list[str]:
+        """The entries of ``audience``, and its whole value, because a single audience such as a
+        distinguished name can contain commas."""
+        return [self.audience, *filter(None, map(str.strip, self.audience.split(",")))]
+
 
 class SecurityConfig(Struct, frozen=True):
     """The settings that all listeners share. ``NodeConfig`` describes them, and each caller's

@@ -15,7 +15,7 @@ SEED = b'{"alg":"EdDSA","kid":"a"}\n{"iss":"i","aud":["a"],"sub":"app","nbf":1,"
 _CONFIG = JwtConfig("i", "a", "sub", "", "", "", 0)
 _SIGNER = Ed25519PrivateKey.generate()
 _JWKS = {"keys": [OKPAlgorithm.to_jwk(_SIGNER.public_key(), as_dict=True)]}
-(_KEY,) = parse_jwks(json.dumps(_JWKS).encode()).values()
+(_KEY,) = parse_jwks(json.dumps(_JWKS).encode()).keys.values()
 
 
 def check_jwt(data: bytes) -> None:

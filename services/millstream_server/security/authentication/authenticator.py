@@ -149,8 +149,10 @@ class Authenticator:
         self._check_rate(caller, attempt)
         try:
             login = await jwts.verify(token)
-        except (ValueError, ServiceError):
+        except (ValueError, ServiceError) as error:
             self._limiter.failed(attempt)
+            if isinstance(error, ServiceError):  # a forged JWT may never be sent again
+                self._audit.login_failed(caller, "jwt", "", error.message)
             raise
         if self.problem_of(login):
             self._limiter.failed(attempt)

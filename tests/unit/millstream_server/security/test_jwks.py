@@ -7,6 +7,8 @@ import time
 
 import pytest
 import trustme
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
 from structlog.testing import capture_logs
 
 from millstream_protocol.errors import Reason, ServiceError
@@ -118,7 +120,13 @@ def test_incomplete_jwt_settings_are_rejected(settings, message):
 
 @pytest.mark.parametrize(
     ("content", "message"),
-    [(None, "No such file"), (b"<", "not JSON"), (b"{}", "not a JWKS"), (jwks_of(), "no usable")],
+    [
+        (None, "No such file"),
+        (b"<", "not JSON"),
+        (b"{}", "not a JWKS"),
+        (jwks_of(), "no usable"),
+        (jwks_of(OLD.jwk | {"use": "enc"}), "key 'old' has a .use. other"),
+    ],
 )
 def test_an_unusable_jwks_file_is_reported_at_the_start(tmp_path, clock, content, message):
     if content is not None:
@@ -147,6 +155,27 @@ def test_https_verifies_the_ca_and_the_host(tmp_path, host, is_trusted):
         else:
             with pytest.raises(ssl.SSLCertVerificationError):
                 read_jwks(config, 60)
+
+
+def without_key_usage(authority):
+    """Return a CA's certificate as a plain ``openssl req -x509`` would have written it."""
+    full = x509.load_pem_x509_certificate(authority.cert_pem.bytes())
+    key = serialization.load_pem_private_key(authority.private_key_pem.bytes(), None)
+    validity = full.not_valid_before_utc, full.not_valid_after_utc
+    builder = x509.CertificateBuilder(full.issuer, full.subject, key.public_key(), 1, *validity)
+    builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+    return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+
+
+@pytest.mark.parametrize("trusted", ["intermediate", "root without key usage"])
+def test_https_accepts_the_usual_kinds_of_private_ca(tmp_path, trusted):
+    root, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    issuer = root.create_child_ca()
+    issuer.issue_cert("127.0.0.1").configure_cert(tls)
+    pem = issuer.cert_pem.bytes() if trusted == "intermediate" else without_key_usage(root)
+    (tmp_path / "ca.pem").write_bytes(pem)
+    with Provider(OLD, tls=tls) as provider:
+        assert read_jwks(config_of(provider.url, ca=tmp_path / "ca.pem"), 60) == provider.body
 
 
 def test_redirects_are_not_followed(provider, tmp_path):
@@ -293,3 +322,32 @@ async def test_a_node_that_starts_during_an_outage_retries_by_itself(provider, s
         await eventually(lambda: lines[-1]["event"] == "JWKS loaded")
     assert (lines[0]["log_level"], lines[0]["effect"]) == ("warning", "JWT logins fail")
     assert await jwts.verify(OLD.sign())
+
+
+@pytest.mark.parametrize("key_id", ["constant", None])
+async def test_a_key_that_is_replaced_under_its_id_causes_a_refresh(provider, start, clock, key_id):
+    before, after = Signer(key_id), Signer(key_id)
+    provider.publish(before)
+    jwts = start(config_of(provider.url))
+    old = await jwts.verify(before.sign())
+    provider.publish(after)
+    assert all([await is_retriable(jwts, after) for _ in range(20)])
+    clock.advance(PAUSE_MS)
+    assert all(await asyncio.gather(*(jwts.verify(after.sign()) for _ in range(10))))
+    assert len(provider.requests) == 2
+    assert jwts.problem_of(old)
+
+
+@pytest.mark.parametrize(
+    ("setting", "accepted"),
+    [
+        ("logs, api://logs,", ["logs", "api://logs", ["other", "logs"]]),
+        (["logs", "api://logs"], ["logs", "api://logs"]),
+        ("CN=logs,O=shop", ["CN=logs,O=shop"]),
+    ],
+)
+async def test_a_jwt_needs_one_of_the_listed_audiences(provider, start, setting, accepted):
+    jwts = start(config_of(provider.url, **{"jwt.audience": setting}))
+    assert all([await jwts.verify(OLD.sign(aud=audience)) for audience in accepted])
+    with pytest.raises(ValueError, match="audience does not match"):
+        await jwts.verify(OLD.sign(aud=["", "log", "other"]))

@@ -69,6 +69,13 @@ async def rejection(authenticator, token):
     return raised.value.message
 
 
+async def rejection_after_a_refresh(authenticator, clock, token):
+    """Return the final rejection of a JWT whose key could be newer than the node's keys."""
+    assert await reason_of(authenticator, token) is Reason.UNAVAILABLE
+    clock.advance(5_000)
+    return await rejection(authenticator, token)
+
+
 def forged(header, secret=None):
     """Return valid claims with any header, and with an HMAC or no signature."""
     signed = base64url_encode(json.dumps(header).encode()) + b"." + EC.sign().split(".")[1].encode()
@@ -165,21 +172,22 @@ async def test_a_public_key_is_not_accepted_as_an_hmac_secret(node):
     assert "algorithm must be" in await rejection(node(RSA.jwk), token)
 
 
-async def test_a_jwt_with_changed_claims_or_a_blank_signature_is_rejected(node):
+async def test_a_jwt_with_changed_claims_or_a_blank_signature_is_rejected(node, clock):
     """CVE-2022-21449."""
     header, claims, signature = EC.sign().split(".")
     changed = EC.sign(sub="root").split(".")[1]
     zeros = base64url_encode(bytes(64)).decode()
     for parts in ((changed, signature), (claims, ""), (claims, zeros)):
-        assert "signature is wrong" in await rejection(node(EC.jwk), ".".join((header, *parts)))
+        token = ".".join((header, *parts))
+        assert "signature is wrong" in await rejection_after_a_refresh(node(EC.jwk), clock, token)
 
 
-async def test_headers_cannot_supply_a_key(node):
+async def test_headers_cannot_supply_a_key(node, clock):
     """CVE-2018-0114 and CVE-2025-27817."""
     stranger = Signer("ec")
     with Provider(stranger) as provider:
         token = stranger.sign({"jwk": stranger.jwk, "jku": provider.url, "x5u": provider.url})
-        assert "signature is wrong" in await rejection(node(EC.jwk), token)
+        assert "signature is wrong" in await rejection_after_a_refresh(node(EC.jwk), clock, token)
         assert provider.requests == []
 
 
@@ -195,10 +203,14 @@ async def test_headers_cannot_supply_a_key(node):
 )
 async def test_a_jwt_that_selects_no_key_is_rejected(node, clock, signer):
     authenticator = node(EC.jwk, Signer("second").jwk, RSA.jwk | {"alg": "RS256"})
-    with pytest.raises(ServiceError, match="try again"):  # the first refresh began before the call
-        await authenticator.with_token(CALLER, signer.sign())
-    clock.advance(5_000)
-    assert "has no key" in await rejection(authenticator, signer.sign())
+    assert "has no key" in await rejection_after_a_refresh(authenticator, clock, signer.sign())
+
+
+async def test_a_wrong_signature_is_audited_even_before_the_rejection_is_final(node):
+    with capture_logs() as lines:
+        assert await reason_of(node(EC.jwk), Signer("ec").sign()) is Reason.UNAVAILABLE
+    [reason] = [line["reason"] for line in lines if line["event"] == "login failed"]
+    assert "signature is wrong" in reason
 
 
 async def test_a_jwt_needs_no_key_id_if_only_one_key_fits(node):
@@ -227,7 +239,21 @@ async def test_a_jwt_needs_no_key_id_if_only_one_key_fits(node):
     ],
 )
 def test_an_unusable_entry_of_a_jwks_is_skipped(entry):
-    assert set(parse_jwks(jwks_of(entry, EC.jwk))) == {KeyName("ec", "ES256"), (None, "ES256")}
+    keys, skipped = parse_jwks(jwks_of(entry, EC.jwk))
+    assert set(keys) == {KeyName("ec", "ES256"), (None, "ES256")}
+    assert len(skipped) == 1
+
+
+async def test_the_log_names_each_skipped_key_and_the_reason(node):
+    with capture_logs() as lines:
+        node(EC.jwk, RSA.jwk | {"key_ops": ["sign"]}, None)
+    assert lines[0]["skipped"] == """key 'rsa' has "key_ops" without "verify"; key 3 is malformed"""
+
+
+@pytest.mark.parametrize("unset", [[], None])
+async def test_empty_members_of_a_key_count_as_absent(node, unset):
+    entry = RSA.jwk | dict.fromkeys(("key_ops", "oth", "x5c", "d", "crv", "alg", "use"), unset)
+    assert await node(entry).with_token(CALLER, RSA.sign())
 
 
 async def test_the_principal_claim_can_be_chosen(node):

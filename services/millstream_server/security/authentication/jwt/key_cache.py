@@ -8,13 +8,19 @@ import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.security.authentication.jwt.keys import Key, KeyIdentity, KeyName, parse_jwks
+from millstream_server.security.authentication.jwt.keys import (
+    Key,
+    KeyIdentity,
+    KeyName,
+    KeySet,
+    parse_jwks,
+)
 from millstream_server.security.authentication.jwt.source import read_jwks, tls_context
 from millstream_server.security.config import JwtConfig
 
 _log = structlog.get_logger()
 _TIMEOUT_S = 5.0
-#: The minimum time from the end of a refresh to one that an unknown key or a failure causes.
+#: The minimum time from the end of a refresh to one that a JWT or a failure causes.
 PAUSE_MS = 5_000
 _WARNING_PERIOD_MS = 60_000
 # These limit the memory that unauthenticated clients can hold.
@@ -33,6 +39,7 @@ class KeyCache:
         self._source = config.jwks_file or config.jwks_url.partition("?")[0]
         self._keys: Mapping[KeyName, Key] = {}
         self._identities: frozenset[KeyIdentity] = frozenset()
+        self._skipped: tuple[str, ...] = ()
         # With its own thread, a name lookup that hangs cannot delay any other work.
         self._thread = ThreadPoolExecutor(1, "jwks")
         self._refreshing: asyncio.Task[None] | None = None
@@ -42,7 +49,8 @@ class KeyCache:
         self._waiting = 0
         # Refreshes are numbered. These are the last that began, and the last that succeeded.
         self._begun = self._succeeded = 0
-        # For the hash of each unknown name, the last refresh that began before its first use.
+        # For the hash of each unknown name, and of each JWT with a wrong signature, the last
+        # refresh that began before its first use.
         self._unknown: dict[int, int] = {}
         # When the current failure was last logged; None if the last refresh succeeded.
         self._warned_ms: int | None = None
@@ -78,7 +86,34 @@ class KeyCache:
         use, and a retriable ServiceError until then."""
         if name in self._keys:
             return self._keys[name]
-        first_use = self._unknown.setdefault(hash(name), self._begun)
+        is_current = await self._refresh_for(hash(name))
+        if name in self._keys:
+            return self._keys[name]
+        if is_current:
+            raise ValueError("the JWKS has no key for the JWT's key id and algorithm")
+        problem = "cannot load" if self.is_failing else "has not loaded"
+        raise _try_again(f"the node {problem} the JWT's key from the JWKS")
+
+    async def find_replacement(self, name: KeyName, tried: Key, token: str) -> Key | None:
+        """Return the key that has replaced a key which does not fit a JWT's signature. Some
+        providers give every key the same id, or none.
+
+        As in ``find``, this returns None only if a JWKS that was requested after the JWT's first
+        use has no other key, and raises a retriable ServiceError until then."""
+        is_current = await self._refresh_for(hash(token))
+        if (key := self._keys.get(name)) is not None and key.identity != tried.identity:
+            return key
+        if is_current:
+            return None
+        problem = "cannot reload" if self.is_failing else "has not yet reloaded"
+        raise _try_again(
+            f"the JWT's signature is wrong, unless its key is new: the node {problem} the JWKS"
+        )
+
+    async def _refresh_for(self, unknown: int) -> bool:
+        """Refresh if the rate limit allows it. Returns True if the keys were requested after the
+        first call with this hash."""
+        first_use = self._unknown.setdefault(unknown, self._begun)
         while len(self._unknown) > _UNKNOWN_MAX:
             del self._unknown[next(iter(self._unknown))]
         if self._clock.monotonic_ms() >= self._paused_until_ms:
@@ -89,13 +124,7 @@ class KeyCache:
                 await asyncio.wait([self._refreshing])
             finally:
                 self._waiting -= 1
-        if name in self._keys:
-            return self._keys[name]
-        if self._succeeded > first_use:
-            raise ValueError("the JWKS has no key for the JWT's key id and algorithm")
-        problem = "cannot load" if self.is_failing else "has not loaded"
-        message = f"the node {problem} the JWT's key from the JWKS; try again later"
-        raise ServiceError(Reason.UNAVAILABLE, message, indeterminate=False)
+        return self._succeeded > first_use
 
     def _check_files(self) -> None:
         config = self._config
@@ -103,7 +132,7 @@ class KeyCache:
             if config.jwks_file:
                 self._use(self._load())
                 if not self._keys:
-                    raise ValueError("it has no usable public key")
+                    raise ValueError("; ".join(["it has no usable public key", *self._skipped]))
             elif config.jwks_ca_file:
                 tls_context(config)
         except (OSError, ValueError) as error:
@@ -136,20 +165,22 @@ class KeyCache:
             if self._is_running:
                 self._timer = loop.call_later(delay_ms / 1000, self._begin_refresh)
 
-    def _load(self) -> Mapping[KeyName, Key]:
+    def _load(self) -> KeySet:
         return parse_jwks(read_jwks(self._config, _TIMEOUT_S))
 
-    def _use(self, keys: Mapping[KeyName, Key]) -> None:
+    def _use(self, key_set: KeySet) -> None:
         """An empty JWKS applies too, so that a provider can withdraw its only key."""
+        keys, skipped = key_set
+        details = {"source": self._source} | ({"skipped": "; ".join(skipped)} if skipped else {})
         identities = frozenset(key.identity for key in keys.values())
         if not keys:
-            _log.warning("the JWKS has no usable public key", source=self._source)
-        elif identities != self._identities or self._warned_ms is not None:
+            _log.warning("the JWKS has no usable public key", **details)
+        elif (identities, skipped) != (self._identities, self._skipped) or self.is_failing:
             key_ids = sorted({identity.name.key_id or "" for identity in identities})
-            _log.info("JWKS loaded", source=self._source, key_ids=key_ids)
+            _log.info("JWKS loaded", key_ids=key_ids, **details)
         for name in self._keys.keys() - keys.keys():
             self._unknown[hash(name)] = 0  # a removed key needs no further refresh as proof
-        self._keys, self._identities = keys, identities
+        self._keys, self._identities, self._skipped = keys, identities, skipped
         for name in keys:
             self._unknown.pop(hash(name), None)
 
@@ -159,6 +190,10 @@ class KeyCache:
             self._warned_ms = now_ms
             effect = "the previous keys stay in use" if self._keys else "JWT logins fail"
             _log.warning("cannot load the JWKS", source=self._source, reason=reason, effect=effect)
+
+
+def _try_again(problem: str) -> ServiceError:
+    return ServiceError(Reason.UNAVAILABLE, f"{problem}; try again later", indeterminate=False)
 
 
 def _reason_of(error: OSError | ValueError) -> str:

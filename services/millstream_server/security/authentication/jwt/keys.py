@@ -20,6 +20,9 @@ _ALGORITHMS_OF = {
 }
 ALGORITHMS = tuple(dict.fromkeys(name for names in _ALGORITHMS_OF.values() for name in names))
 _RSA_BITS_MIN = 2048
+# Limits the length of the log line that lists the skipped entries.
+_SKIPPED_MAX = 20
+_MALFORMED = "is malformed"
 
 
 class KeyName(NamedTuple):
@@ -43,8 +46,15 @@ class Key(NamedTuple):
     jwk: PyJWK
 
 
-def parse_jwks(data: bytes) -> Mapping[KeyName, Key]:
-    """Return the usable keys, and skip all others. Raises ValueError if the data is not a JWKS."""
+class KeySet(NamedTuple):
+    """The usable keys of a JWKS, and a description of each entry that was skipped."""
+
+    keys: Mapping[KeyName, Key]
+    skipped: tuple[str, ...]
+
+
+def parse_jwks(data: bytes) -> KeySet:
+    """Raises ValueError if the data is not a JWKS."""
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):
@@ -53,8 +63,16 @@ def parse_jwks(data: bytes) -> Mapping[KeyName, Key]:
         raise ValueError('the content is not a JWKS, because it has no list named "keys"')
     keys: dict[KeyName, Key] = {}
     by_algorithm: dict[str, list[Key]] = defaultdict(list)
-    for entry in document["keys"]:
-        for key in _keys_of(entry):
+    skipped = []
+    for position, entry in enumerate(document["keys"], 1):
+        try:
+            usable = _keys_of(entry)
+        except ValueError as error:
+            key_id = entry.get("kid") if isinstance(entry, dict) else None
+            label = repr(key_id[:100]) if key_id and isinstance(key_id, str) else position
+            skipped.append(f"key {label} {error}")
+            continue
+        for key in usable:
             by_algorithm[key.identity.name.algorithm].append(key)
             if key.identity.name.key_id is not None:
                 keys.setdefault(key.identity.name, key)
@@ -63,27 +81,37 @@ def parse_jwks(data: bytes) -> Mapping[KeyName, Key]:
     for algorithm, fitting in by_algorithm.items():
         if len(fitting) == 1:
             keys[KeyName(None, algorithm)] = fitting[0]
-    return keys
+    return KeySet(keys, tuple(skipped[:_SKIPPED_MAX]))
 
 
 def _keys_of(entry: Any) -> list[Key]:
-    """Return a key for each algorithm that an entry of the JWKS allows."""
+    """Return a key for each algorithm that an entry of the JWKS allows. Raises ValueError with the
+    reason why the entry is unusable."""
+    if not isinstance(entry, dict):
+        raise ValueError(_MALFORMED)
+    # Some libraries, such as .NET's, write the members that were never set as null or empty lists.
+    members = {name: value for name, value in entry.items() if value not in (None, [])}
+    if "d" in members:
+        raise ValueError("includes its private key, so anyone who reads the JWKS could sign JWTs")
+    if members.get("use", "sig") != "sig":
+        raise ValueError('has a "use" other than "sig"')
     try:
-        if (
-            "d" in entry  # anyone who has read the JWKS could sign with this private key
-            or entry.get("use", "sig") != "sig"
-            or "verify" not in entry.get("key_ops", ["verify"])
-            or not isinstance(entry.get("kid", ""), str)
-        ):
-            return []
-        names = _ALGORITHMS_OF.get((entry.get("kty"), entry.get("crv")), ())
-        jwks = [PyJWK(entry, name) for name in names if entry.get("alg", name) == name]
+        may_verify = "verify" in members.get("key_ops", ["verify"])
+        names = _ALGORITHMS_OF.get((members.get("kty", ""), members.get("crv")), ())
+        jwks = [PyJWK(members, name) for name in names if members.get("alg", name) == name]
     except (PyJWTError, AttributeError, TypeError, ValueError):
-        return []
+        raise ValueError(_MALFORMED) from None
+    if not may_verify:
+        raise ValueError('has "key_ops" without "verify"')
+    if not isinstance(members.get("kid", ""), str):
+        raise ValueError(_MALFORMED)
+    if not jwks:
+        raise ValueError('has an unsupported "kty", "crv" or "alg"')
+    if jwks[0].key_type == "RSA" and jwks[0].key.key_size < _RSA_BITS_MIN:
+        raise ValueError(f"has fewer than {_RSA_BITS_MIN} bits")
     return [
         Key(KeyIdentity(KeyName(jwk.key_id, jwk.algorithm_name), _public_bytes(jwk)), jwk)
         for jwk in jwks
-        if jwk.key_type != "RSA" or jwk.key.key_size >= _RSA_BITS_MIN
     ]
 
 

@@ -8,7 +8,11 @@ from millstream_server.runtime.rpc.callers import Login
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.jwt.key_cache import PAUSE_MS, KeyCache
 from millstream_server.security.authentication.jwt.keys import KeyIdentity
-from millstream_server.security.authentication.jwt.verification import key_name_of, login_of
+from millstream_server.security.authentication.jwt.verification import (
+    WrongSignatureError,
+    key_name_of,
+    login_of,
+)
 from millstream_server.security.config import JwtConfig
 
 _Result = TypeVar("_Result")
@@ -48,14 +52,26 @@ class JwtLogins:
         """Return the login of a JWT, which may have expired. Raises ValueError if the JWT is
         invalid, and a retriable ServiceError if the node cannot decide now."""
         try:
-            key = await self.keys.find(key_name_of(token))
-            login = login_of(token, key, self._config, self._clock.wall_ms())
+            login = await self._login_of(token)
         except ValueError as error:
             rejection = str(error), self._clock.monotonic_ms() + PAUSE_MS
             _put(self._rejected, _cache_key(token), rejection, _REJECTED_MAX)
             raise
         _put(self._verified, _cache_key(token), login, _VERIFIED_MAX)
         return login
+
+    async def _login_of(self, token: str) -> Login:
+        name = key_name_of(token)
+        key = await self.keys.find(name)
+        try:
+            return login_of(token, key, self._config, self._clock.wall_ms())
+        except WrongSignatureError:
+            if _cache_key(token) in self._verified:  # its key is older than the cache, not newer
+                raise
+            replacement = await self.keys.find_replacement(name, key, token)
+            if replacement is None:
+                raise
+        return login_of(token, replacement, self._config, self._clock.wall_ms())
 
     def problem_of(self, login: Login) -> str:
         """Return why the key of an earlier JWT login is no longer valid, or the empty string."""

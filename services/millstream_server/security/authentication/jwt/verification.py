@@ -21,6 +21,10 @@ _TIME_MAX_S = 253_370_764_800
 _MALFORMED = "the JWT is malformed"
 
 
+class WrongSignatureError(ValueError):
+    """The JWT was not signed with the given key."""
+
+
 def key_name_of(token: str) -> KeyName:
     """Return the key that a JWT asks for. Headers that carry a key or its URL are ignored."""
     if len(token) > _LENGTH_MAX:
@@ -56,7 +60,7 @@ def _claims_of(token: str, key: Key, config: JwtConfig) -> dict[str, Any]:
             key.jwk,
             algorithms=[key.identity.name.algorithm],
             issuer=config.issuer,
-            audience=config.audience,
+            audience=config.audiences,
             # PyJWT would compare the times with the system's clock, not with the node's.
             options={
                 "require": ["exp", "iss", "aud"],
@@ -68,7 +72,7 @@ def _claims_of(token: str, key: Key, config: JwtConfig) -> dict[str, Any]:
             },
         )
     except jwt.InvalidSignatureError:
-        problem = "the JWT's signature is wrong"
+        raise WrongSignatureError("the JWT's signature is wrong") from None
     except jwt.MissingRequiredClaimError as error:
         problem = f"the JWT has no claim {error.claim!r}"
     except jwt.InvalidIssuerError:
