@@ -148,6 +148,23 @@ def test_quota_filters_select_names_defaults_and_combinations(admin):
     assert found() == []
 
 
+@pytest.mark.parametrize(
+    ("key", "remove", "accepted"),
+    [
+        ("request_percentage", True, True),
+        ("request_percentage", False, False),
+        ("typo", True, False),
+    ],
+)
+def test_request_percentage_can_be_removed_but_not_set(admin, key, remove, accepted):
+    entry = quota({"user": "strimzi"})
+    entry["ops"].append({"key": key, "value": 50.0, "remove": remove})
+    [result] = admin.ask("alter_client_quotas", entries=[entry]).entries
+    stored = admin.ask("describe_client_quotas", components=[]).entries
+    admin.ask("alter_client_quotas", entries=[quota({"user": "strimzi"}, remove=True)])
+    assert (not result.error_code, bool(stored)) == (accepted, accepted)
+
+
 def test_invalid_quotas_are_rejected(admin):
     entries = [
         quota({"ip": "127.0.0.1"}),

@@ -55,9 +55,21 @@ class AclIndex:
     ) -> Acl | None:
         """Return the rule that allows or denies an operation, or None if no rule applies.
 
-        If no rule applies to the resource itself, CREATE on the cluster decides about creating a
-        topic, and WRITE on any topic allows IDEMPOTENT_WRITE on the cluster.
+        If no rule applies to a topic, CREATE on the cluster decides about creating it. WRITE on
+        any topic allows IDEMPOTENT_WRITE, even if a rule for the cluster denies it (KIP-679).
         """
+        rule = self._own_rule(principal, host, operation, resource_type, name)
+        question = operation, resource_type
+        if question == (pb.ACL_OPERATION_CREATE, _TOPIC) and rule is None:
+            return self._own_rule(principal, host, operation, _CLUSTER, CLUSTER_NAME)
+        if question == (pb.ACL_OPERATION_IDEMPOTENT_WRITE, _CLUSTER) and not allows(rule):
+            return self.rule_allowing_any(principal, host, pb.ACL_OPERATION_WRITE, _TOPIC) or rule
+        return rule
+
+    def _own_rule(
+        self, principal: str, host: str, operation: int, resource_type: int, name: str
+    ) -> Acl | None:
+        """Return the deciding rule among those for the resource itself."""
         if resource_type == _CLUSTER:
             name = CLUSTER_NAME
         allowing = None
@@ -70,13 +82,7 @@ class AclIndex:
                 allowing = allowing or acl
             elif allows(acl) and acl.operation in _IMPLIED_BY.get(operation, ()):
                 allowing = allowing or acl
-        if allowing is not None:
-            return allowing
-        if (operation, resource_type) == (pb.ACL_OPERATION_CREATE, _TOPIC):
-            return self.deciding_rule(principal, host, operation, _CLUSTER, CLUSTER_NAME)
-        if (operation, resource_type) == (pb.ACL_OPERATION_IDEMPOTENT_WRITE, _CLUSTER):
-            return self.rule_allowing_any(principal, host, pb.ACL_OPERATION_WRITE, _TOPIC)
-        return None
+        return allowing
 
     def rule_allowing_any(
         self, principal: str, host: str, operation: int, resource_type: int

@@ -16,6 +16,9 @@ QUOTA_KEYS: Mapping[str, str] = {
     "connection_count": "Open connections.",
     "search_percentage": "Percentage of the time of one search worker.",
 }
+# Much of the event loop's time, such as replication, cannot be attributed to one client. This limit
+# can still be removed, because tools such as Strimzi remove every quota that they do not set.
+_UNSUPPORTED_KEY = "request_percentage"
 
 
 def check_entity(entity: QuotaEntity) -> None:
@@ -29,17 +32,16 @@ def check_entity(entity: QuotaEntity) -> None:
 
 
 def check_key(key: str) -> None:
-    """Raise ServiceError INVALID_REQUEST for an unknown limit."""
-    if key == "request_percentage":
-        # Much of the event loop's time, such as replication, cannot be attributed to one client.
-        raise _invalid("Kafka's quota 'request_percentage' is not supported: use request_rate")
-    if key not in QUOTA_KEYS:
+    """Raise ServiceError INVALID_REQUEST for a limit that neither Millstream nor Kafka has."""
+    if key not in QUOTA_KEYS and key != _UNSUPPORTED_KEY:
         raise _invalid(f"there is no quota {key!r}: the quotas are {', '.join(QUOTA_KEYS)}")
 
 
 def check_limit(key: str, value: float) -> None:
     """Raise ServiceError INVALID_REQUEST unless the limit can have this value."""
     check_key(key)
+    if key == _UNSUPPORTED_KEY:
+        raise _invalid(f"Kafka's quota {key!r} is not supported: use request_rate")
     if not math.isfinite(value) or value <= 0:
         raise _invalid(f"{key} must be greater than 0, but is {value}")
     if key == "connection_count" and value != int(value):

@@ -84,6 +84,14 @@ def test_write_on_any_topic_allows_a_producer_id(denied, pattern, allowed):
     assert allows(rule) is allowed
 
 
+@pytest.mark.parametrize("denied", [pb.ACL_OPERATION_ALL, pb.ACL_OPERATION_IDEMPOTENT_WRITE])
+def test_a_denial_on_the_cluster_leaves_a_writer_its_producer_id(denied):
+    denial = Acl("User:a", "*", CLUSTER, acls.CLUSTER_NAME, LITERAL, denied, DENY)
+    question = "User:a", "::1", pb.ACL_OPERATION_IDEMPOTENT_WRITE, CLUSTER, ""
+    assert AclIndex([RULE, denial]).deciding_rule(*question) == RULE
+    assert AclIndex([denial]).deciding_rule(*question) == denial
+
+
 def test_create_on_the_cluster_allows_every_topic_that_is_not_denied():
     create = pb.ACL_OPERATION_CREATE
     on_cluster = Acl("User:a", "*", CLUSTER, acls.CLUSTER_NAME, LITERAL, create, ALLOW)
