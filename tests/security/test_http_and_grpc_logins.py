@@ -1,5 +1,6 @@
 """Passwords on gRPC, Connect and OTLP/HTTP, in a cluster that also admits anonymous clients."""
 
+import hashlib
 import json
 from base64 import b64encode
 from contextlib import closing
@@ -75,20 +76,48 @@ def test_a_preflight_allows_the_authorization_header(secured):
     assert response.headers["access-control-allow-headers"] == "authorization,content-type"
 
 
-def test_a_changed_password_ends_an_open_stream(secured):
-    secured.set_password("reader", "old")
-    secured.add_acls(acl("reader", "READ", "topic:logs"))
+def subscribe(secured, user, password):
+    secured.set_password(user, password)
+    secured.add_acls(acl(user, "READ", "topic:logs"))
     record = broker.PublishRecord(value=b"line")
     secured.admin.broker.Publish(broker.PublishRequest(topic="logs", records=[record]))
     request = broker.SubscribeRequest(topic="logs", start=broker.Position(earliest=True))
-    client = secured.client()
-    responses = client.broker.Subscribe(request, basic("reader", "old"))
+    responses = secured.client().broker.Subscribe(request, basic(user, password))
     assert next(responses).records
+    return responses
+
+
+def test_setting_the_same_password_keeps_a_stream_and_deleting_it_does_not(secured):
+    kept, ended = subscribe(secured, "kept", PASSWORD), subscribe(secured, "deleted", PASSWORD)
+    secured.set_password("kept", PASSWORD)
+    secured.admin.security.DeleteUser(pb.DeleteUserRequest(name="deleted"))
+    assert error_from(lambda: list(ended)).reason is Reason.UNAUTHENTICATED
+    record = broker.PublishRecord(value=b"later")
+    secured.admin.broker.Publish(broker.PublishRequest(topic="logs", records=[record]))
+    assert any(record.value == b"later" for response in kept for record in response.records)
+    kept.cancel()
+
+
+def test_a_stream_can_resume_after_a_kafka_tool_has_salted_the_same_password_again(secured):
+    responses = subscribe(secured, "salted", PASSWORD)
+    request = pb.AlterUserRequest(name="salted")
+    request.salted_passwords.add(
+        mechanism=pb.SCRAM_MECHANISM_SHA_256,
+        iterations=4096,
+        salt=b"new",
+        salted_password=hashlib.pbkdf2_hmac("sha256", PASSWORD.encode(), b"new", 4096),
+    )
+    secured.admin.security.AlterUser(request)
+    assert error_from(lambda: list(responses)).reason is Reason.UNAVAILABLE
+    assert secured.client().security.DescribeCaller(WHO, basic("salted", PASSWORD))
+
+
+def test_a_changed_password_ends_an_open_stream(secured):
+    client, responses = secured.client(), subscribe(secured, "reader", "old")
     assert error_from(lambda: client.security.DescribeCaller(WHO, basic("reader", "new")))
     secured.set_password("reader", "new")
     error = error_from(lambda: list(responses))
-    assert error.reason is Reason.UNAUTHENTICATED
-    assert error.message == "the password was changed or deleted"
+    assert error.message == "the password was changed or deleted: call again"
     assert error_from(lambda: client.security.DescribeCaller(WHO, basic("reader", "old")))
     assert client.security.DescribeCaller(WHO, basic("reader", "new")).principal == "User:reader"
 

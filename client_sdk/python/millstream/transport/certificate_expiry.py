@@ -12,8 +12,8 @@ from typing import Any
 
 #: The reason for closing the connection.
 EXPIRED = "the client's certificate has expired"
-# How long the requests in progress may still take. Streams are then cut, and their clients resume.
-_GRACE_S = 2.0
+#: How long the requests in progress may still take. Streams then end, and their clients resume.
+GRACE_S = 2.0
 # The longest time between two checks, because the wall clock can jump.
 _CHECK_S = 60.0
 
@@ -52,5 +52,5 @@ class CertificateExpiry:
         if (left_s := self._expires_at_s - time.time()) > 0:
             self._timer = call_later(min(left_s, _CHECK_S), self._check)
         else:
-            self._timer = call_later(_GRACE_S, self._close)
+            self._timer = call_later(GRACE_S, self._close)
             self._shut_down()

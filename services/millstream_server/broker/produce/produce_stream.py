@@ -22,6 +22,7 @@ from millstream_server.broker.replicas.appends import Append
 from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 from millstream_server.runtime.rpc.account import WRITING
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.gate import ACCESS_LOST
 from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
 from millstream_server.runtime.rpc.rows import Stream
@@ -82,6 +83,11 @@ class ProduceStream:
                         await self._wait_for_quotas()
             except ServiceError:
                 await self._outlet.until(self._is_answered)
+                raise
+            except asyncio.CancelledError as cancelled:
+                # Without its results, a producer would send the stored batches again.
+                if ACCESS_LOST in cancelled.args:
+                    await self._outlet.until(self._is_answered)
                 raise
             await self._outlet.until(self._is_answered)
 

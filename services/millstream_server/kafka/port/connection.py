@@ -17,7 +17,7 @@ from typing import Any, Protocol, cast
 
 import structlog
 
-from millstream.transport.certificate_expiry import EXPIRED, CertificateExpiry
+from millstream.transport.certificate_expiry import EXPIRED, GRACE_S, CertificateExpiry
 from millstream.transport.connection import shared_buffer
 from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.peers import address_of, identity_of
@@ -168,7 +168,9 @@ class Connection(asyncio.BufferedProtocol):
             self._open_session(guard)
         self._port.admit(self)
         if certificate and self._session is not None and not self._closed:
-            self._expiry = CertificateExpiry(certificate, lambda: self.refuse(EXPIRED), self.abort)
+            self._expiry = CertificateExpiry(
+                certificate, lambda: self.refuse(EXPIRED), self._abort_after_writes
+            )
             self._expiry.start()
 
     @property
@@ -209,7 +211,16 @@ class Connection(asyncio.BufferedProtocol):
             port.guard.watch(self._caller, self._lose_access)
 
     def _lose_access(self, error: ServiceError) -> None:
-        self.drop(error.message)
+        self.refuse(error.message)
+        self._loop.call_later(GRACE_S, self._abort_after_writes)
+
+    def _abort_after_writes(self) -> None:
+        """Cancel the requests that delay the closing, unless one of them is a Produce. Its batch
+        may be stored already, and a client without the response would send it again."""
+        if any(exchange.api is produce.API for exchange in self._exchanges):
+            self._loop.call_later(GRACE_S, self._abort_after_writes)
+        elif self._exchanges or not self._writing:
+            self.abort()
 
     def _pause_ended(self) -> None:
         self._held_back = False

@@ -8,6 +8,10 @@ import grpc
 from millstream_server.runtime.rpc.callers import Caller, Context
 from millstream_server.runtime.rpc.rows import Row, Stream
 
+#: The message of the cancellation with which ``Gate.watching`` interrupts a call. The client is
+#: still connected, so the handler may send its pending results before it passes this on.
+ACCESS_LOST = "access lost"
+
 
 class Gate(Protocol):
     """Implemented by ``security.serving.guard.Guard``."""

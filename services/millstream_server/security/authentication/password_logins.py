@@ -100,6 +100,9 @@ class PasswordLogins:
         """Return the login. The rate is checked again, so concurrent guesses gain nothing."""
         self._check_rate(caller, attempt)
         login = Login(credential.user, "password", credential=credential)
+        if self.was_replaced(login):
+            message = "the password was set during the login; try again"
+            raise ServiceError(Reason.UNAVAILABLE, message, indeterminate=False)
         if self.problem_of(login):
             raise self._failed(caller, attempt)
         self._limiter.succeeded(attempt)
@@ -120,6 +123,14 @@ class PasswordLogins:
             if self._plane.image.security.credentials.get((user, mechanism)) != stored:
                 return "the password was changed or deleted"
         return ""
+
+    def was_replaced(self, login: Login) -> bool:
+        """Return True if the user of a password login now has other credentials. The password may
+        still be the same, because Kafka's tools send only its hash, with a new salt each time."""
+        credentials = self._plane.image.security.credentials
+        return bool(self.problem_of(login)) and any(
+            (login.user, mechanism) in credentials for mechanism in scram.HASH_NAMES
+        )
 
     def _check_rate(self, caller: Caller, attempt: Attempt) -> None:
         if not self._limiter.allows(attempt):

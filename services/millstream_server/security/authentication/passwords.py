@@ -1,7 +1,6 @@
 """Checks passwords against SCRAM credentials without blocking the event loop."""
 
 import asyncio
-import hashlib
 import hmac
 import secrets
 from concurrent.futures import ThreadPoolExecutor
@@ -44,7 +43,7 @@ class Passwords:
                 raise ServiceError(Reason.UNAVAILABLE, message, indeterminate=False)
             loop = asyncio.get_running_loop()
             self._pending[key] = loop.run_in_executor(
-                self._pool, _matches, mechanism, stored, password
+                self._pool, scram.matches, mechanism, stored, password
             )
             self._pending[key].add_done_callback(lambda _: self._finish(key))
         return await asyncio.shield(self._pending[key])
@@ -54,10 +53,3 @@ class Passwords:
         cache[key] = None
         if len(cache) > _CACHED_MAX:
             del cache[next(iter(cache))]
-
-
-def _matches(mechanism: scram.Mechanism, stored: ScramCredential, password: str) -> bool:
-    data = password.encode(errors="replace")
-    salted = hashlib.pbkdf2_hmac(scram.HASH_NAMES[mechanism], data, stored.salt, stored.iterations)
-    derived = scram.credential_of(mechanism, stored.iterations, stored.salt, salted)
-    return hmac.compare_digest(derived.stored_key, stored.stored_key)

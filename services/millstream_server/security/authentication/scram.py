@@ -21,8 +21,23 @@ ITERATIONS_MAX = 16_384
 _SALT_BYTES = 24
 
 
-def new_credential(mechanism: Mechanism, password: str) -> ScramCredential:
-    """Hash a password with a new salt. This takes several milliseconds, so call it on a thread."""
+def matches(mechanism: Mechanism, stored: ScramCredential, password: str) -> bool:
+    """Return True if a password is correct. This is slow, so call it on a thread."""
+    data = password.encode(errors="replace")
+    salted = hashlib.pbkdf2_hmac(HASH_NAMES[mechanism], data, stored.salt, stored.iterations)
+    derived = credential_of(mechanism, stored.iterations, stored.salt, salted)
+    return hmac.compare_digest(derived.stored_key, stored.stored_key)
+
+
+def new_credential(
+    mechanism: Mechanism, password: str, stored: ScramCredential | None = None
+) -> ScramCredential:
+    """Hash a password with a new salt. This takes several milliseconds, so call it on a thread.
+
+    Returns ``stored`` if it is an equally strong hash of the same password, so that the logins with
+    it stay valid."""
+    if stored and stored.iterations == ITERATIONS_MAX and matches(mechanism, stored, password):
+        return stored
     salt = secrets.token_bytes(_SALT_BYTES)
     salted = hashlib.pbkdf2_hmac(HASH_NAMES[mechanism], password.encode(), salt, ITERATIONS_MAX)
     return credential_of(mechanism, ITERATIONS_MAX, salt, salted)

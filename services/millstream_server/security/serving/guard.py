@@ -12,6 +12,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.rpc.callers import Caller, Context
+from millstream_server.runtime.rpc.gate import ACCESS_LOST
 from millstream_server.runtime.rpc.rows import Row
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
@@ -82,17 +83,18 @@ class Guard:
     async def watching(self, caller: Caller, *, resumable: bool) -> AsyncIterator[None]:
         """See ``Gate``."""
         errors: list[ServiceError] = []
+        task = asyncio.current_task()
+        assert task is not None
 
         def end(error: ServiceError) -> None:
             errors.append(error)
-            scope.reschedule(0)
+            task.cancel(ACCESS_LOST)
 
         try:
-            async with asyncio.timeout(None) as scope:
-                self.watch(caller, end, resumable=resumable)
-                yield
-        except TimeoutError:
-            if not errors:
+            self.watch(caller, end, resumable=resumable)
+            yield
+        except asyncio.CancelledError:
+            if not errors or task.uncancel():  # the call was cancelled for another reason
                 raise
             raise errors[0] from None
         finally:
@@ -136,7 +138,7 @@ class Guard:
 
     def _loss_of(self, caller: Caller, resumable: bool) -> ServiceError | None:
         if caller.login is not None and (problem := self.authenticator.problem_of(caller.login)):
-            if resumable:
+            if resumable or self.authenticator.passwords.was_replaced(caller.login):
                 return ServiceError(Reason.UNAVAILABLE, f"{problem}: call again")
             return ServiceError(Reason.UNAUTHENTICATED, problem)
         if isinstance(caller.access, CallAccess):

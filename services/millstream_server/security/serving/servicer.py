@@ -86,11 +86,16 @@ class SecurityServicer:
         changes.check_user_change(request)
         if request.password or request.salted_passwords:
             self._check_private(caller)
+        state = await self._current_state()
         hashed = {
-            mechanism: await asyncio.to_thread(scram.new_credential, mechanism, request.password)
+            mechanism: await asyncio.to_thread(
+                scram.new_credential,
+                mechanism,
+                request.password,
+                state.credentials.get((request.name, mechanism)),
+            )
             for mechanism in (scram.HASH_NAMES if request.password else ())
         }
-        state = await self._current_state()
         await self._commit(changes.user_change(state, request, hashed), caller)
         return pb.AlterUserResponse(created=not changes.has_password(state, request.name))
 
