@@ -63,7 +63,7 @@ class ClusterWatch:
             diverged=seen is not None and seen.diverges_from(image),
             nodes=node_messages(image, self._voters.items(), self._listener),
             topics=[
-                topic_message(topic, with_isr=False)
+                topic_message(topic, self._access, with_isr=False)
                 for topic in sorted(topics, key=lambda one: one.name)
             ],
             missing_topics=sorted(self._names - {topic.name for topic in topics}),
@@ -105,7 +105,7 @@ class ClusterWatch:
         for topic_id in sorted(self._changed_topics | self._removed_topics):
             topic = image.topics.get(topic_id)
             if topic is not None:
-                response.topics.append(topic_message(topic, with_isr=False))
+                response.topics.append(topic_message(topic, self._access, with_isr=False))
             else:
                 response.removed_topic_ids.append(topic_id)
         self._changed_nodes.clear()

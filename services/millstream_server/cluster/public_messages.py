@@ -8,12 +8,14 @@ from millstream_metadata.stored_configs import as_set
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.listener_addresses import grpc_address, no_address
 from millstream_server.runtime.network.addresses import split_address
-from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
+from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access, Operation
 
 # Largest size of one response; larger ones are split. gRPC libraries accept 4 MiB by default.
 MESSAGE_BYTES = 2 * 1024 * 1024
 _PAGE_SIZE_DEFAULT = 1_000
 _PAGE_SIZE_MAX = 10_000
+# The SDKs need this setting to report the timestamps of records, which reveal it anyway.
+_PUBLIC_SETTINGS = frozenset({"message.timestamp.type"})
 _ROLES: Mapping[str, public.NodeRole.ValueType] = {
     "broker": public.NODE_ROLE_BROKER,
     "metadata": public.NODE_ROLE_METADATA,
@@ -88,9 +90,11 @@ def partition_message(partition: PartitionState, *, with_isr: bool) -> public.Pa
     return message
 
 
-def topic_message(topic: TopicState, *, with_isr: bool = True) -> public.Topic:
-    """A topic with all its partitions."""
-    return public.Topic(
+def topic_message(
+    topic: TopicState, access: Access = UNRESTRICTED, *, with_isr: bool = True
+) -> public.Topic:
+    """A topic with all its partitions, and the settings that the caller may read."""
+    message = public.Topic(
         name=topic.name,
         topic_id=topic.topic_id,
         partitions=[partition_message(one, with_isr=with_isr) for one in topic.partitions],
@@ -98,6 +102,18 @@ def topic_message(topic: TopicState, *, with_isr: bool = True) -> public.Topic:
         configs=as_set(topic.configs),
         key_partitioner=public.KEY_PARTITIONER_CRC32,
     )
+    hide_settings(message, access)
+    return message
+
+
+def hide_settings(topic: public.Topic, access: Access) -> None:
+    """Remove the settings that need DESCRIBE_CONFIGS, unless the caller has this permission. Audit
+    mode logs nothing here, because every client looks up topics, and that call is not denied."""
+    if not (access.enforced and topic.configs):
+        return
+    if not access.permits(TOPIC, topic.name, Operation.DESCRIBE_CONFIGS):
+        for name in set(topic.configs) - _PUBLIC_SETTINGS:
+            del topic.configs[name]
 
 
 def topic_page(
@@ -119,7 +135,7 @@ def topic_page(
     response = public.ListTopicsResponse(version=image.version)
     left_bytes = bytes_max
     for name in names:
-        topic = topic_message(image.topics[image.topic_ids[name]])
+        topic = topic_message(image.topics[image.topic_ids[name]], access)
         left_bytes -= topic.ByteSize()
         if response.topics and (len(response.topics) == size or left_bytes < 0):
             response.next_page_token = response.topics[-1].name
