@@ -133,15 +133,11 @@ def test_a_lookup_must_stop_at_an_open_transaction():
     assert story.names() == {"unstable-offset"}
 
 
-def test_a_fenced_producer_may_commit_again_only_if_its_id_can_have_expired():
+def test_a_fenced_producer_may_not_commit_again():
     story = Story()
-    open_before = story.write()
     story.take_over()
     story.commit(story.write())
     assert story.names() == {"zombie-commit"}
-    assert not story.names(ids_expire=True)
-    story.commit(open_before)
-    assert story.names(ids_expire=True) == {"zombie-commit"}
 
 
 def test_exactly_one_committed_transaction_processes_each_input():

@@ -323,7 +323,7 @@ class NodeConfig(BaseModel):
     transactional_id_expiration_ms: int = _key(
         "transactional.id.expiration.ms",
         604_800_000,
-        "How long a transactional id is kept after its last transaction.",
+        "How long a transactional id is listed after its last transaction.",
         ge=1,
     )
     offsets_retention_check_interval_ms: int = _key(

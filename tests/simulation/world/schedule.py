@@ -325,7 +325,6 @@ class _Schedule:
             start_offsets,
             lost_records=set(map(self._name_of, lossy)),
             lost_markers=set(map(self._name_of, filter(self._promises.may_lose_synced, lossy))),
-            ids_expire=self._plan.id_expiration_ms is not None,
         )
 
     def _judge_transactions(self, excuses: Excuses) -> None:

@@ -8,8 +8,11 @@ class TransactionConfig(Struct, frozen=True):
 
     # The longest timeout that a producer may ask for. Flink asks for one hour.
     timeout_ms_max: int = 3_600_000
-    # A transactional id is forgotten this long after its last transaction.
+    # A transactional id expires this long after its last transaction.
     id_expiration_ms: int = 604_800_000
+    # The shard remembers the producers of this many expired ids, so that their predecessors stay
+    # fenced.
+    expired_ids_per_shard_max: int = 5_000
     # Kafka's protocol has 16 bits for an epoch. Only markers carry the highest epoch, so that every
     # epoch of a producer can be fenced.
     epoch_max: int = 32_767

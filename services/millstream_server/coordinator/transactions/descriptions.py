@@ -18,7 +18,8 @@ def select(
         [
             (name, one)
             for name, one in candidates.items()
-            if (not states or one.phase.state in states)
+            if name not in shard.expired
+            and (not states or one.phase.state in states)
             and (not producer_ids or (one.marker or one.producer).producer_id in producer_ids)
             and max(0, now.wall_ms - one.started_ms) >= request.min_duration_ms
         ]

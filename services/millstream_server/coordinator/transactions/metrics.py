@@ -36,7 +36,7 @@ class TransactionMetrics(Collector):
         yield GaugeMetricFamily(
             "millstream_transactional_ids",
             "Transactional ids that this coordinator stores.",
-            sum(len(core.transactions) for core in cores),
+            sum(len(core.transactions) - len(core.expired) for core in cores),
         )
         yield GaugeMetricFamily("millstream_transactions_open", "Open transactions.", len(open_ms))
         yield GaugeMetricFamily(

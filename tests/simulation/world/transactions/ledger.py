@@ -34,8 +34,7 @@ class Transaction:
     writes: list["Write"] = field(default_factory=list)
     # The input offsets that it has processed. It commits the offsets after them.
     inputs: list[tuple[Place, int]] = field(default_factory=list)
-    # When its first record was acknowledged, and when the commit was first requested.
-    open_s: float = inf
+    # When the commit was first requested.
     commit_requested_s: float = inf
     # True or False after a definite answer to the commit.
     answer: bool | None = None
@@ -103,7 +102,6 @@ class Ledger:
     def acknowledged(self, write: Write, offset: int | None) -> None:
         """A broker has acknowledged a record."""
         write.acknowledged_at = offset
-        write.transaction.open_s = min(write.transaction.open_s, self.now_s())
 
     def commit_requested(self, transaction: Transaction) -> None:
         """The producer is about to commit."""

@@ -24,8 +24,6 @@ class Excuses:
     # Partitions that may have lost acknowledged records, and those that may also have lost markers.
     lost_records: Collection[Place] = ()
     lost_markers: Collection[Place] = ()
-    # True if transactional ids expire. A fenced producer can then start again as a new one.
-    ids_expire: bool = False
 
 
 def violations(ledger: Ledger, excuses: Excuses, inputs: Collection[Place] = ()) -> Found:
@@ -114,11 +112,10 @@ class _Verdict:
     def not_fenced(self, transaction: Transaction) -> Found:
         """A producer commits nothing after another one has taken over (invariant 43)."""
         own = transaction.producer
-        since_s = transaction.open_s if self._excuses.ids_expire else own.ready_s
         for other in self._ledger.producers:
             if (
                 other.transactional_id == own.transactional_id
-                and since_s < other.started_s
+                and own.ready_s < other.started_s
                 and other.ready_s < transaction.commit_requested_s
             ):
                 text = f"{transaction.name} was committed after the takeover at {other.ready_s:.3f}"

@@ -4,7 +4,6 @@ import asyncio
 import subprocess
 import sys
 import threading
-import uuid
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -18,7 +17,6 @@ from millstream import (
     ClientClosedError,
     Consumer,
     InvalidConfigError,
-    InvalidProducerIdMappingError,
     InvalidRequestError,
     InvalidTransactionStateError,
     InvalidTransactionTimeoutError,
@@ -40,66 +38,7 @@ from millstream.compat import confluent
 from millstream.testing import Cluster
 from tests.cluster.replicated import wait_until
 from tests.fakes.broker import FakeCluster
-
-LIMIT_S = 60
-
-
-class World:
-    """The topics, the group and the transactional id of one test."""
-
-    def __init__(self, cluster: Cluster, admin: Admin) -> None:
-        self.servers = cluster.bootstrap_servers
-        self.admin = admin
-        self.id = uuid.uuid4().hex[:8]
-        self.source, self.sink = f"in-{self.id}", f"out-{self.id}"
-        limits = {"max.message.bytes": "20000"}
-        admin.create_topics([NewTopic(self.source, 2), NewTopic(self.sink, 2, configs=limits)])
-
-    def producer(self, kind: Any = Producer, **more: Any) -> Any:
-        return kind(**{"bootstrap_servers": self.servers, "transactional_id": self.id, **more})
-
-    def consumer(self, kind: Any = Consumer, **more: Any) -> Any:
-        settings = {
-            "bootstrap_servers": self.servers,
-            "group_id": self.id,
-            "auto_offset_reset": "earliest",
-            "enable_auto_commit": False,
-        }
-        return kind(self.source, **{**settings, **more})
-
-    def feed(self, *values: bytes) -> None:
-        """Write to the source's partitions in turn."""
-        with Producer(bootstrap_servers=self.servers) as producer:
-            for index, value in enumerate(values):
-                producer.send(self.source, value, partition=index % 2)
-
-    def output(self, isolation_level: str = "read_committed") -> list[bytes]:
-        """Return the sorted values of the sink, once its transactions have ended."""
-        names = [TopicPartition(self.sink, number) for number in range(2)]
-        found = []
-        with Consumer(
-            bootstrap_servers=self.servers,
-            auto_offset_reset="earliest",
-            isolation_level=isolation_level,
-        ) as consumer:
-            consumer.assign(names)
-            with Consumer(
-                bootstrap_servers=self.servers, isolation_level="read_uncommitted"
-            ) as raw:
-                ends = raw.end_offsets(names)
-
-            def is_read() -> bool:
-                found.extend(record.value for record in consumer.consume(10_000, timeout=0.01))
-                return all(consumer.position(name) >= ends[name] for name in names)
-
-            wait_until(is_read, "the end of the sink", pause_s=0)
-        return sorted(found)
-
-    def wait_for_state(self, *states: str) -> None:
-        def has_state() -> bool:
-            return self.id in [one.transactional_id for one in self.admin.list_transactions(states)]
-
-        wait_until(has_state, f"the state {states}")
+from tests.fakes.transaction_world import LIMIT_S, World, copy, values
 
 
 @pytest.fixture(scope="module")
@@ -112,15 +51,6 @@ def cluster() -> Iterator[Cluster]:
 def world(cluster: Cluster) -> Iterator[World]:
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         yield World(cluster, admin)
-
-
-def copy(world: World, producer: Producer, records: list[Any]) -> None:
-    for record in records:
-        producer.send(world.sink, record.value)
-
-
-def values(records: list[Any]) -> list[bytes]:
-    return sorted(record.value for record in records)
 
 
 # ---- writing
@@ -310,21 +240,20 @@ def test_a_transaction_times_out(world: World) -> None:
     assert world.output() == []
 
 
-def test_a_producer_continues_after_its_id_has_expired() -> None:
+def test_only_the_last_producer_continues_after_its_id_has_expired() -> None:
     with (
         Cluster(config={"transactional.id.expiration.ms": 1000}) as cluster,
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
     ):
         world = World(cluster, admin)
-        with world.producer() as producer:
+        with world.producer() as fenced, world.producer() as producer:
+            fenced.init_transactions()
             producer.init_transactions()
             wait_until(lambda: not admin.list_transactions(), "the expiry")
-            with pytest.raises(TransactionAbortedError) as raised, producer.transaction():
-                producer.send(world.sink, b"first")
-            assert isinstance(raised.value.__cause__, InvalidProducerIdMappingError)
-            while not world.output():  # On a slow machine, the id may expire again.
-                with suppress(TransactionAbortedError), producer.transaction():
-                    producer.send(world.sink, b"second")
+            with pytest.raises(ProducerFencedError), fenced.transaction():
+                fenced.send(world.sink, b"first")
+            with producer.transaction():
+                producer.send(world.sink, b"second")
         assert world.output() == [b"second"]
 
 

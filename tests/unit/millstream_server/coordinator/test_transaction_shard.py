@@ -276,20 +276,30 @@ def test_an_operator_aborts_only_an_open_transaction():
     assert reason_of(bench.shard.abort, "u", bench.now) is Reason.UNKNOWN_TRANSACTIONAL_ID
 
 
-def test_an_idle_id_expires_and_its_producer_can_start_again():
+@pytest.mark.parametrize("fails_over", [False, True])
+def test_only_the_last_producer_can_continue_with_an_expired_id(fails_over):
     bench = Bench()
-    producer = bench.init()
+    fenced, owner = bench.init(), bench.init()
     bench.wait(CONFIG.id_expiration_ms)
-    assert bench.shard.transactions == bench.replayed().transactions == {}
+    if fails_over:
+        bench.fail_over()
+        bench.wait(0)
+    assert reason_of(bench.shard.describe, "t") is Reason.UNKNOWN_TRANSACTIONAL_ID
+    assert reason_of(bench.join, fenced, A) is Reason.PRODUCER_FENCED
+    assert reason_of(bench.init, fenced) is Reason.PRODUCER_FENCED
+    bench.join(owner, A)
+    assert bench.shard.describe("t").reply.phase is Phase.ONGOING
+
+
+def test_the_oldest_of_too_many_expired_ids_is_forgotten_and_its_producer_can_start_again():
+    bench = Bench(expired_ids_per_shard_max=1)
+    producer = bench.init()
+    bench.wait(1)
+    bench.init(name="newer")
+    bench.wait(CONFIG.id_expiration_ms)
+    assert list(bench.shard.transactions) == list(bench.replayed().transactions) == ["newer"]
     assert reason_of(bench.join, producer, A) is Reason.INVALID_PRODUCER_ID_MAPPING
-    assert bench.init(producer) == (8, 0)
-
-
-def test_a_producer_may_repeat_the_request_that_recreates_its_expired_id():
-    bench = Bench()
-    producer = bench.init()
-    bench.wait(CONFIG.id_expiration_ms)
-    assert [bench.init(producer), bench.init(producer)] == [(8, 0), (8, 0)]
+    assert [bench.init(producer), bench.init(producer)] == [(9, 0), (9, 0)]
 
 
 def test_an_id_with_an_open_transaction_never_expires():
