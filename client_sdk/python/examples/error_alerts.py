@@ -9,7 +9,7 @@ import os
 import sys
 from contextlib import suppress
 
-from millstream import Consumer, Producer, TransactionAbortedError
+from millstream import Consumer, ConsumerRecord, Producer
 
 SERVERS = os.environ.get("MILLSTREAM_BOOTSTRAP_SERVERS", "127.0.0.1:9092")
 INSTANCE = sys.argv[1] if len(sys.argv) > 1 else "error-alerts-1"
@@ -24,6 +24,13 @@ def alert_for(line: bytes) -> str | None:
 
 
 def main() -> None:
+    def handle(record: ConsumerRecord) -> None:
+        if alert := alert_for(record.value):
+            producer.send("alerts", alert, key=record.key)
+
+    def report(records: list[ConsumerRecord]) -> None:
+        print(f"committed {len(records)} lines", flush=True)
+
     with (
         Producer(bootstrap_servers=SERVERS, transactional_id=INSTANCE) as producer,
         Consumer(
@@ -35,19 +42,7 @@ def main() -> None:
             enable_auto_commit=False,
         ) as consumer,
     ):
-        producer.init_transactions()  # aborts the transaction that a killed run has left open
-        while True:
-            records = consumer.consume(10_000, timeout=0.1)
-            try:
-                with producer.transaction(consumer):
-                    for record in records:
-                        if alert := alert_for(record.value):
-                            producer.send("alerts", alert, key=record.key)
-            except TransactionAbortedError as error:
-                print(f"aborted, and reading the lines again: {error}", flush=True)
-            else:
-                if records:
-                    print(f"committed {len(records)} lines", flush=True)
+        producer.process(consumer, handle, on_commit=report)
 
 
 if __name__ == "__main__":

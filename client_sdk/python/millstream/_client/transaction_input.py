@@ -3,15 +3,27 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import count
-from typing import Protocol
+from typing import Any, Protocol
 
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream.v1.group_coordinator_service_pb2 import OffsetCommit
 
 # An offset may be given with metadata, as (offset, metadata).
 OffsetsInput = Mapping[TopicPartition, int | OffsetAndMetadata | tuple[int, str]]
+# Applies a consumer's deserializers to a record.
+Deserialize = Callable[[Any], Any]
 # Returns increasing numbers, which order a consumer's first poll and a producer's aborts.
 next_moment = count(1).__next__
+
+
+@dataclass(slots=True)
+class Activity:
+    """Lets a consumer relate the application's loops over its records to the producer's calls."""
+
+    # Increases when the application begins a transaction or sends output.
+    steps: int = 0
+    # The value of ``steps`` when the last transaction began.
+    begun_at: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,15 +43,27 @@ class GroupOffsets:
 class TransactionInput(Protocol):
     """A consumer. These methods are private, because only producers call them."""
 
-    def _attach_to_producer(self, last_abort: int) -> None:
+    def _attach_to_producer(self, last_abort: int) -> Activity:
         """Check that the consumer suits transactions. Raises InvalidConfigError.
 
         ``last_abort`` is the moment of the producer's last abort, which did not rewind this
         consumer.
         """
 
-    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
-        """Return the given offsets, or those of the records that the application has received."""
+    def _take_offsets(self, offsets: OffsetsInput | None, *, ends_block: bool) -> GroupOffsets:
+        """Return the given offsets, or those of the records that the application has processed."""
+
+    def _poll_records(self, limit: int | None, timeout_ms: int) -> Any:
+        """Return a list of the available records, or an awaitable for that list."""
+
+    def _give_back(self, records: list[Any]) -> None:
+        """Deliver the last records of ``_poll_records`` again."""
+
+    def _use_deserializers(self, enabled: bool) -> None:
+        """Choose whether polls apply the deserializers."""
+
+    def _deserializer(self) -> Deserialize:
+        """Return the function that applies the deserializers."""
 
     def _rewind(self) -> None:
         """Return to the committed offsets, because a transaction was aborted."""

@@ -18,7 +18,7 @@ from millstream._client.malloc import tune_malloc
 from millstream._client.offsets import OffsetAndMetadata, OffsetAndTimestamp, TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random, is_denial
-from millstream._client.transaction_input import GroupOffsets, OffsetsInput
+from millstream._client.transaction_input import Activity, Deserialize, GroupOffsets, OffsetsInput
 from millstream._client.unsupported_names import UnsupportedConsumerNames
 from millstream._consumer.arguments import milliseconds, topics_and_config
 from millstream._consumer.commits import warn_of_failures
@@ -33,6 +33,7 @@ from millstream._consumer.waiters import Waiters
 from millstream._errors import InvalidRequestError, MillstreamError, TimedOutError, UnavailableError
 from millstream._errors.status import from_reason
 from millstream._fetch.arrow import import_arrow
+from millstream._fetch.decode import Deserializers
 from millstream._fetch.partition import OffsetAndEpoch
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord
 from millstream._group.commits import CommitTicket
@@ -295,6 +296,9 @@ class AsyncConsumer(UnsupportedConsumerNames):
         """
         limit = self._config.max_poll_records if max_records is None else max_records
         records = await self._poll(partial(self._core.delivery.take, limit), timeout_ms)
+        if records and self._core.transaction_offsets.is_watching:
+            lists = self._core.transaction_offsets.watch(list(records.values()))
+            return dict(zip(records, lists, strict=True))
         return records or {}
 
     async def consume(
@@ -325,7 +329,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
             if has_begun:  # otherwise this would undo the previous call
                 self._core.undo_poll()
             raise
-        return out
+        return self._watched(out)
+
+    def _watched(self, items: list[T]) -> list[T]:
+        return self._core.transaction_offsets.watch([items])[0]
 
     async def consume_batch(self, timeout: float | None = None) -> ConsumerBatch | None:
         """Return the records of one batch as columns, without creating an object per record.
@@ -352,7 +359,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         batches = await self._poll(
             lambda: take(limit, keys=keys, headers=headers) or None, milliseconds(timeout)
         )
-        return batches or []
+        return self._watched(batches or [])
 
     async def consume_arrow(self, timeout: float | None = None) -> Any:
         """Like ``consume_batch``, but decode the batch directly into a ``pyarrow.RecordBatch``.
@@ -665,18 +672,35 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
     # --- for transactional producers; see TransactionInput ----------------------------------------
 
-    def _attach_to_producer(self, last_abort: int) -> None:
+    def _attach_to_producer(self, last_abort: int) -> Activity:
         check_config(self._config)
         self._core.delivery.update_position()
         self._core.transaction_offsets.attached(last_abort)
+        return self._core.transaction_offsets.activity
 
-    def _take_offsets(self, offsets: OffsetsInput | None) -> GroupOffsets:
-        core = self._core
+    def _take_offsets(self, offsets: OffsetsInput | None, *, ends_block: bool) -> GroupOffsets:
         if self._started:
             self._client.check_usable()
-        core.delivery.update_position()
-        taken = core.transaction_offsets.take(_as_offsets(offsets), in_poll=core.group.polling)
-        return core.group_offsets(taken)
+        return self._core.transaction_input(_as_offsets(offsets), ends_block=ends_block)
+
+    async def _poll_records(self, limit: int | None, timeout_ms: int) -> list[ConsumerRecord]:
+        count = min(limit or self._config.max_poll_records, self._config.max_poll_records)
+        found = await self._poll(partial(self._core.delivery.take, count), timeout_ms)
+        return [record for records in (found or {}).values() for record in records]
+
+    def _give_back(self, records: list[ConsumerRecord]) -> None:
+        self._core.give_back(records)
+        self._pump()
+
+    def _use_deserializers(self, enabled: bool) -> None:
+        self._core.delivery.withdraw()
+        self._core.fetcher.use_deserializers(
+            self._core.deserializers if enabled else Deserializers()
+        )
+        self._pump()
+
+    def _deserializer(self) -> Deserialize:
+        return self._core.deserializers.apply
 
     def _group_offsets(self, offsets: OffsetsInput) -> GroupOffsets:
         """Like ``_take_offsets``, for an application that rewinds the consumer itself."""

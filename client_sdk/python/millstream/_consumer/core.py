@@ -8,12 +8,12 @@ calls ``end_poll``.
 This module does no I/O, and receives the monotonic time as ``now_ms``. It is not thread-safe.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from millstream._client.cluster import ClusterCache, ClusterChange
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
-from millstream._client.transaction_input import GroupOffsets, next_moment
+from millstream._client.transaction_input import GroupOffsets
 from millstream._consumer.commits import AutoCommit, Commits
 from millstream._consumer.delivery import Delivery
 from millstream._consumer.denials import Denials, MissingTopics
@@ -29,6 +29,7 @@ from millstream._consumer.effects import (
     UseTopic,
 )
 from millstream._consumer.offset_lookups import EARLIEST, OffsetLookups
+from millstream._consumer.poll_progress import Item
 from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.starting_offsets import StartingOffsets
 from millstream._consumer.subscription import Change, Mode, RebalanceEvent, Subscription
@@ -80,6 +81,7 @@ class ConsumerCore:
         self.config = config
         self.subscription = Subscription()
         read_committed = config.isolation_level == "read_committed"
+        self.deserializers = Deserializers(config.key_deserializer, config.value_deserializer)
         self.fetcher = Fetcher(
             FetchLimits(
                 window_bytes=config.fetch_max_bytes,
@@ -92,7 +94,7 @@ class ConsumerCore:
             make_error,
             check_crcs=config.check_crcs,
             backoff_ms=config.retry_backoff_ms,
-            deserializers=Deserializers(config.key_deserializer, config.value_deserializer),
+            deserializers=self.deserializers,
         )
         self.delivery = Delivery(self.fetcher)
         self.lookups = OffsetLookups(
@@ -112,7 +114,7 @@ class ConsumerCore:
         self.group = GroupSession(group_config(config), make_error)
         self.commits = Commits(self.fetcher, self.group, config, make_error)
         self.auto_commit = AutoCommit(self.commits, self.fetcher, config)
-        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions)
+        self.transaction_offsets = TransactionOffsets(self.fetcher.partitions, config)
         # Set when the consumer cannot continue in its group.
         self.fatal: MillstreamError | None = None
         self._cluster = cluster
@@ -284,6 +286,7 @@ class ConsumerCore:
             before = partition.topic_id
             if before:
                 self.delivery.withdraw((name,))
+                self.transaction_offsets.partition_ended(partition)
                 self.fetcher.seek(partition, None)
             self.fetcher.set_topic_id(partition, topic.topic_id)
             if before:
@@ -344,7 +347,7 @@ class ConsumerCore:
         partition = self.partition(name)
         self.delivery.withdraw((partition.name,))
         self.starting_offsets.forget(partition.name)
-        self.transaction_offsets.rewound = False
+        self.transaction_offsets.sought(partition)
         partition.seeks += 1
         partition.generation = None  # the group's offsets may have been reset
         self.fetcher.seek(partition, position)
@@ -356,7 +359,7 @@ class ConsumerCore:
         """
         partition = self.partition(name)
         self.delivery.withdraw((partition.name,))
-        self.transaction_offsets.rewound = False
+        self.transaction_offsets.sought(partition)
         if position is None:
             partition.seeks += 1
             self.fetcher.seek(partition, None)
@@ -448,18 +451,60 @@ class ConsumerCore:
     def rewind(self, now_ms: int) -> None:
         """Return all partitions to their committed offsets, because a transaction was aborted."""
         self.delivery.withdraw()
-        self.transaction_offsets.rewinding(in_poll=self.group.polling)
+        self.transaction_offsets.rewinding(self.delivery.iterated, in_poll=self.group.polling)
         for partition in self.fetcher.partitions.values():
-            partition.sent = None
-            if partition.position is not None:
-                partition.seeks += 1
-                self.fetcher.seek(partition, None)
-                partition.rewinding = True
-                if not partition.revoked:
-                    self.starting_offsets.begin(partition, now_ms)
-            partition.accounted = None
+            self._rewind_partition(partition, now_ms)
         self.delivery.mark_processed()
+
+    def _rewind_partition(self, partition: Partition, now_ms: int) -> None:
+        partition.sent = None
+        if partition.position is not None:
+            partition.seeks += 1
+            self.fetcher.seek(partition, None)
+            partition.rewinding = True
+            if not partition.revoked:
+                self.starting_offsets.begin(partition, now_ms)
+        partition.accounted = None
         self._changed = True
+
+    def _skip_failed_record(self, now_ms: int) -> None:
+        """Make a seek past the record that has aborted a transaction skip only that record.
+
+        The abort has also dropped the output of the records before it.
+        """
+        if (failed := self.transaction_offsets.take_skipped()) is not None:
+            partition = failed.partition
+            self._rewind_partition(partition, now_ms)
+            partition.origin = failed.origin
+            committed = partition.committed or 0
+            partition.skipped = {offset for offset in partition.skipped if offset >= committed}
+            partition.skipped.add(failed.offset)
+
+    def give_back(self, items: Sequence[Item]) -> None:
+        """Deliver the last records of a poll again, because they were not processed."""
+        for partition, position in self.transaction_offsets.positions_before(items):
+            self.delivery.withdraw((partition.name,))
+            self.fetcher.seek(partition, position)
+            self._changed = True
+
+    def transaction_input(
+        self, given: Mapping[TopicPartition, OffsetAndMetadata] | None, *, ends_block: bool
+    ) -> GroupOffsets:
+        """Take the offsets for a transaction; see ``TransactionOffsets.take``."""
+        self.delivery.update_position()
+        # The offset of a deleted topic would make every transaction fail.
+        idle = [
+            name
+            for name, partition in self.fetcher.partitions.items()
+            if given is None and partition.is_accounted and name.topic not in self._cluster.topics
+        ]
+        offsets = self.transaction_offsets.take(
+            given, in_poll=self.group.polling, ends_block=ends_block
+        )
+        for name in idle:
+            if offsets.pop(name, None) is not None:
+                self.fetcher.partitions[name].sent = None
+        return self.group_offsets(offsets)
 
     # --- polls ----------------------------------------------------------------------------------
 
@@ -469,8 +514,10 @@ class ConsumerCore:
         if not self.config.group_id:
             return
         transactions = self.transaction_offsets
-        transactions.rewound = False
-        transactions.first_poll = transactions.first_poll or next_moment()
+        if transactions.is_watching:
+            self.give_back(transactions.take_abandoned())
+            self._skip_failed_record(now_ms)
+        transactions.polled()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
         if self.auto_commit.polled(self._is_member, now_ms):

@@ -25,6 +25,8 @@ class Delivery:
         # The records that the application is reading. The blocking consumer takes them in its own
         # thread.
         self.chunk: Chunk | None = None
+        # The partition of the last record, if the application reads single records.
+        self.iterated: Partition | None = None
         self._touched: dict[TopicPartition, Partition] = {}
         # The chunks that this poll has taken, in order, each with the position after it.
         self._taken: list[tuple[Partition, list[ConsumerRecord], OffsetAndEpoch]] = []
@@ -103,6 +105,7 @@ class Delivery:
     def take(self, records_max: int) -> Records | None:
         """Return up to ``records_max`` records, grouped by partition, or None if none is ready."""
         out: Records = {}
+        self.iterated = None
         left = records_max
         while left > 0:
             chunk = self._next()
@@ -145,6 +148,7 @@ class Delivery:
     def _take_columns(self, decode: DecodeColumns, combined_max: int = 0) -> tuple[Any, int]:
         """Return the next columns or None, and the size of their payloads."""
         self.withdraw()
+        self.iterated = None
         taken = self._fetcher.next_columns(decode, combined_max)
         if taken is None:
             return None, 0
@@ -162,7 +166,7 @@ class Delivery:
         if chunk is None:
             return None
         chunk.one_by_one = True
-        self._touched[chunk.partition.name] = chunk.partition
+        self._touched[chunk.partition.name] = self.iterated = chunk.partition
         return chunk.iterator
 
     def _next(self) -> Chunk | None:

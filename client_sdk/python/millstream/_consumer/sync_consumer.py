@@ -107,6 +107,7 @@ class Consumer(UnsupportedConsumerNames):
         **options: Unpack[ConsumerOptions],
     ) -> None:
         self._client = _Reader(*topics, config=config, clock=clock, chance=chance, **options)
+        self._transaction_offsets = self._client._core.transaction_offsets
         self._thread = LoopThread()
         self._thread.end_with(self)
         # Until this time, buffered records are returned without a call to the loop thread.
@@ -191,6 +192,10 @@ class Consumer(UnsupportedConsumerNames):
     _attach_to_producer = on_loop(AsyncConsumer._attach_to_producer)
     _take_offsets = on_loop(AsyncConsumer._take_offsets)
     _group_offsets = on_loop(AsyncConsumer._group_offsets)
+    _poll_records = blocking(AsyncConsumer._poll_records, undo=_Reader.undo)
+    _give_back = on_loop(AsyncConsumer._give_back)
+    _use_deserializers = on_loop(AsyncConsumer._use_deserializers)
+    _deserializer = on_loop(AsyncConsumer._deserializer)
     _rewind = on_loop(AsyncConsumer._rewind)
 
     # --- reading --------------------------------------------------------------------------------
@@ -269,13 +274,17 @@ class Consumer(UnsupportedConsumerNames):
 
     def _buffered(self) -> Chunk | None:
         """Return the buffered records, or None if a call to the loop thread is due."""
+        if (progress := self._transaction_offsets.progress) is not None:
+            if progress.is_interrupted:
+                return None
+            self._transaction_offsets.progress = None
         return self._client.chunk if Real.monotonic() < self._check_at else None
 
     def _take(self, chunk: Chunk, count: int) -> list[ConsumerRecord]:
         """Take buffered records. If this is interrupted, they remain buffered."""
         left = length_hint(chunk.iterator)
         try:
-            return chunk.take_more(count)
+            return self._client._watched(chunk.take_more(count))
         except BaseException:
             chunk.go_back(left)
             raise

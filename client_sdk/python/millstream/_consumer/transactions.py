@@ -4,17 +4,43 @@ A transaction must contain the output of exactly the records whose offsets it co
 detects the cases in which it would not, and does no I/O.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
 
 from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
+from millstream._client.transaction_input import Activity, next_moment
 from millstream._consumer.commits import as_commit
+from millstream._consumer.poll_progress import (
+    Item,
+    PollProgress,
+    UnclearProgressError,
+    first_offsets,
+    offset_of,
+    partition_of,
+)
 from millstream._errors import (
     InvalidConfigError,
     InvalidTransactionStateError,
     TransactionAbortedError,
 )
-from millstream._fetch.partition import Partition
+from millstream._fetch.partition import OffsetAndEpoch, Partition
+from millstream._fetch.records import ConsumerRecord
+from millstream._loggers import get_logger
+
+_log = get_logger("millstream.offsets")
+# After this many polls in a row without a processed record, the application is in an endless loop.
+_STALLED_POLLS_MAX = 3
+_ADVICE = "use producer.process(), or pass the offsets to send_offsets()"
+
+
+class FailedRecord(NamedTuple):
+    """The record that the application was processing when its transaction was aborted."""
+
+    partition: Partition
+    offset: int
+    # The partition's origin at that time.
+    origin: OffsetAndEpoch | None
 
 
 def check_config(config: ConsumerConfig) -> None:
@@ -31,8 +57,27 @@ def check_config(config: ConsumerConfig) -> None:
 class TransactionOffsets:
     """Tracks the records that the application has received and no transaction has accounted for."""
 
-    def __init__(self, partitions: Mapping[TopicPartition, Partition]) -> None:
+    def __init__(
+        self, partitions: Mapping[TopicPartition, Partition], config: ConsumerConfig
+    ) -> None:
         self._partitions = partitions
+        self.activity = Activity()
+        # The application's progress in the last poll, if that has returned lists.
+        self.progress: PollProgress | None = None
+        # False if transactions are not expected, so that loops need not pay for the observation.
+        self.is_watching = bool(config.group_id) and not config.enable_auto_commit
+        # The last poll's records below these offsets count as processed, because of an explicit
+        # offset. None stands for all records, after a seek.
+        self._settled: dict[TopicPartition, int | None] = {}
+        # The positions at which the application chose the offsets itself.
+        self._explicit: dict[TopicPartition, OffsetAndEpoch | None] = {}
+        # The last transaction with explicit offsets, as its ``begun_at``.
+        self._explicit_in = -1
+        self._has_whole_poll = self._has_warned = False
+        self._stalled_polls = 0
+        # Why the progress in an earlier poll is unknown, or empty.
+        self._unclear = ""
+        self._failed: FailedRecord | None = None
         # The moment of the first poll (see ``next_moment``), or 0.
         self.first_poll = 0
         # True from a rewind that took back records until the application polls or seeks.
@@ -48,11 +93,13 @@ class TransactionOffsets:
                 "transactions commit this consumer's offsets; commit() would bypass them, and an "
                 "abort would then lose the records"
             )
+        self.is_watching, self.progress = False, None
 
     def attached(self, last_abort: int) -> None:
         """Note that a producer uses this consumer. Its last abort may have dropped output before
         it knew this consumer."""
-        self._is_attached = True
+        self._is_attached = self.is_watching = True
+        self.activity.steps += 1  # The producer may already have sent output.
         has_records = any(map(_has_unsent_records, self._partitions.values()))
         if has_records and last_abort > self.first_poll:
             self._conflict = "an earlier transaction was aborted without rewinding the consumer"
@@ -63,8 +110,77 @@ class TransactionOffsets:
             topic, number = partition.name
             self._conflict = f"the consumer has lost {topic}-{number} after reading records from it"
 
+    def sought(self, partition: Partition) -> None:
+        """Note that the application has chosen a partition's position."""
+        self.rewound = False
+        self._settled[partition.name] = None
+        if self._failed is None:
+            partition.skipped.clear()
+
+    # ---- polls
+
+    def watch(self, lists: list[list[Any]]) -> list[list[Any]]:
+        """Return the lists of a poll as the application receives them."""
+        if not (self.is_watching and any(lists)):
+            return lists
+        self.progress = progress = PollProgress(self.activity)
+        self._settled, self._has_whole_poll = {}, False
+        return list(map(progress.watch, lists))
+
+    def polled(self) -> None:
+        """Note that a new poll has begun."""
+        self.rewound = False
+        self.first_poll = self.first_poll or next_moment()
+        self._settled.clear()
+
+    def take_abandoned(self) -> list[Item]:
+        """End the last poll, and return the items that the next poll must deliver again."""
+        progress, self.progress = self.progress, None
+        if progress is None:
+            return []
+        try:
+            rest = self._unsettled(progress.abandoned()) if progress.is_interrupted else []
+        except UnclearProgressError as error:
+            if not self._settled:
+                self._unclear = str(error)
+            return []
+        self._stalled_polls = self._stalled_polls + 1 if len(rest) == progress.size else 0
+        progress.withdrawn.update(map(id, rest))
+        return rest
+
+    def take_skipped(self) -> FailedRecord | None:
+        """Return the failed record if the application has since done a seek to just after it."""
+        failed, self._failed = self._failed, None
+        if failed is None or self._partitions.get(failed.partition.name) is not failed.partition:
+            return None
+        position = failed.partition.position
+        is_sought = failed.partition.name in self._settled and not failed.partition.revoked
+        return failed if is_sought and position and position.offset == failed.offset + 1 else None
+
+    def positions_before(self, items: Sequence[Item]) -> list[tuple[Partition, OffsetAndEpoch]]:
+        """Return the positions from which these items of the last poll are delivered again."""
+        if self._conflict:
+            return []  # The partitions may have changed, and the next transaction rewinds them.
+        return [
+            (self._partitions[name], OffsetAndEpoch(offset))
+            for name, offset in first_offsets(items).items()
+            if name in self._partitions
+        ]
+
+    def _unsettled(self, items: Sequence[Item]) -> list[Item]:
+        if not self._settled:
+            return list(items)
+        floors = ((item, self._settled.get(partition_of(item), 0)) for item in items)
+        return [item for item, floor in floors if floor is not None and offset_of(item) >= floor]
+
+    # ---- transactions
+
     def take(
-        self, given: Mapping[TopicPartition, OffsetAndMetadata] | None, *, in_poll: bool
+        self,
+        given: Mapping[TopicPartition, OffsetAndMetadata] | None,
+        *,
+        in_poll: bool,
+        ends_block: bool,
     ) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the offsets for a transaction, and count their records as accounted for.
 
@@ -74,22 +190,111 @@ class TransactionOffsets:
         if self._conflict:
             raise TransactionAbortedError(self._conflict)
         if self.rewound:
-            error = InvalidTransactionStateError(
+            raise _misuse(
                 "an abort has rewound the consumer; discard its earlier records, and poll again"
             )
-            error.abortable = True
-            raise error
-        offsets = dict(given or {})
-        for name, partition in self._partitions.items():
-            position = partition.processed if in_poll else partition.position
-            if given is None and position is not None and position.offset != partition.sent:
-                offsets[name] = as_commit(position)
-            if name in offsets:
-                partition.sent = partition.accounted = offsets[name].offset
+        self._failed = None
+        if given is None:
+            offsets = self._processed_offsets(in_poll=in_poll, ends_block=ends_block)
+        else:
+            offsets = dict(given)
+            self._note_explicit(offsets)
+        for name in offsets.keys() & self._partitions.keys():
+            partition = self._partitions[name]
+            partition.sent = partition.accounted = offsets[name].offset
         return offsets
 
-    def rewinding(self, *, in_poll: bool) -> None:
-        """Note that all partitions are about to return to their committed offsets."""
+    def _note_explicit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+        if self._explicit_in != self.activity.begun_at:
+            self._explicit, self._explicit_in = {}, self.activity.begun_at
+        self._unclear = ""
+        for name in offsets.keys() & self._partitions.keys():
+            self._explicit[name] = self._partitions[name].position
+            if self._settled.get(name, 0) is not None:
+                self._settled[name] = offsets[name].offset
+
+    def _processed_offsets(
+        self, *, in_poll: bool, ends_block: bool
+    ) -> dict[TopicPartition, OffsetAndMetadata]:
+        has_explicit = ends_block and self._explicit_in == self.activity.begun_at
+        try:
+            limits = first_offsets(self._unprocessed(ends_block))
+        except UnclearProgressError as error:
+            if has_explicit:
+                return {}
+            raise _misuse(
+                f"the processed records are unknown, because {error}; {_ADVICE}"
+            ) from None
+        excluded = self._left_to_application(has_explicit) if ends_block else set()
+        if ends_block and not (limits or has_explicit):
+            self._note_whole_poll()
+        offsets = {}
+        for name, partition in self._partitions.items():
+            position = partition.processed if in_poll else partition.position
+            if name in limits:
+                position = OffsetAndEpoch(limits[name])
+            if name not in excluded and position is not None and position.offset != partition.sent:
+                offsets[name] = as_commit(position)
+        return offsets
+
+    def _unprocessed(self, ends_block: bool) -> list[Item]:
+        """Return the last poll's items that must not be committed. Raises UnclearProgressError."""
+        if self._unclear:
+            raise UnclearProgressError(self._unclear)
+        if (progress := self.progress) is None:
+            return []
+        try:
+            if ends_block:
+                progress.check_indexing()
+            else:
+                progress.accept_current()
+            rest = self._unsettled(progress.unprocessed())
+        except UnclearProgressError:
+            if None not in self._settled.values():
+                raise
+            rest = []  # The application's seek says where it has stopped.
+        if len(rest) == progress.size and self._stalled_polls >= _STALLED_POLLS_MAX:
+            raise UnclearProgressError("the loop keeps stopping at its first record without output")
+        progress.hold(rest)
+        return rest
+
+    def _left_to_application(self, has_explicit: bool) -> set[TopicPartition]:
+        """Return the partitions for which the end of a block must not add an offset."""
+        if has_explicit:
+            if self.progress is not None:
+                for name in self._partitions.keys() - self.progress.worked_on():
+                    self._explicit[name] = self._partitions[name].position
+        elif self.activity.steps > self.activity.begun_at:
+            self._explicit.clear()
+        # A later block without output or new records must not override the offsets either.
+        return {
+            name
+            for name, position in self._explicit.items()
+            if has_explicit
+            or (name in self._partitions and self._partitions[name].position == position)
+        }
+
+    def _note_whole_poll(self) -> None:
+        """Warn if output follows a poll's offsets, as it does in a loop over a copy of the poll."""
+        activity = self.activity
+        is_late = self._has_whole_poll and activity.steps > activity.begun_at
+        if is_late and self.progress is not None and not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                "an earlier transaction has committed the offsets of the whole poll; if this "
+                "transaction processes more of its records, a crash loses them: %s",
+                _ADVICE,
+            )
+        self._has_whole_poll = True
+
+    def rewinding(self, iterated: Partition | None, *, in_poll: bool) -> None:
+        """Note that all partitions are about to return to their committed offsets.
+
+        ``iterated`` is the partition of the last record, if the application reads single records.
+        """
+        self._failed = self._current_record(iterated) or self._failed
+        self.progress, self._unclear, self._stalled_polls = None, "", 0
+        self._explicit.clear()
         partitions = self._partitions.values()
         has_records = any(one.position != one.processed for one in partitions)
         # A poll that is in progress still returns the records that it has taken.
@@ -97,8 +302,24 @@ class TransactionOffsets:
         self._conflict = "the consumer was rewound while it returned records" if stale else ""
         self.rewound = self.rewound or (not in_poll and (has_records or self._has_unsent()))
 
+    def _current_record(self, iterated: Partition | None) -> FailedRecord | None:
+        if self.progress is not None:
+            record = self.progress.current()
+            partition = None if record is None else self._partitions.get(partition_of(record))
+            if partition is not None and isinstance(record, ConsumerRecord):
+                return FailedRecord(partition, record.offset, partition.origin)
+        elif iterated is not None and iterated.position is not None:
+            return FailedRecord(iterated, iterated.position.offset - 1, iterated.origin)
+        return None
+
     def _has_unsent(self) -> bool:
         return any(map(_has_unsent_records, self._partitions.values()))
+
+
+def _misuse(message: str) -> InvalidTransactionStateError:
+    error = InvalidTransactionStateError(message)
+    error.abortable = True
+    return error
 
 
 def _has_unsent_records(partition: Partition) -> bool:

@@ -46,6 +46,16 @@ class Deserializers(NamedTuple):
     key: Deserializer | None = None
     value: Deserializer | None = None
 
+    def apply(self, record: ConsumerRecord) -> ConsumerRecord:
+        """Deserialize a record that was decoded as bytes."""
+        if self == _AS_BYTES:
+            return record
+        fields = [
+            data if deserialize is None or data is None else deserialize(data)
+            for deserialize, data in zip(self, (record.key, record.value), strict=True)
+        ]
+        return ConsumerRecord((*record[:4], *fields, *record[6:]))
+
 
 _AS_BYTES = Deserializers()
 

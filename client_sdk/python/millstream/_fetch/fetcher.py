@@ -110,6 +110,7 @@ class Fetcher:
         partition.topic_id = topic_id
         # The committed offset belonged to the deleted topic.
         partition.committed = partition.generation = partition.sent = partition.origin = None
+        partition.skipped.clear()
         self._by_key[partition.key] = partition
 
     def unassign(self, name: TopicPartition) -> None:
@@ -143,6 +144,13 @@ class Fetcher:
         """Deliver records of a paused partition again."""
         partition.paused = False
         self._queue(partition)
+
+    def use_deserializers(self, deserializers: Deserializers) -> None:
+        """Replace the deserializers, also for the records that are already buffered."""
+        if deserializers != self._deserializers:
+            self._deserializers = deserializers
+            for partition in self.partitions.values():
+                self._refetch(partition)
 
     def _refetch(self, partition: Partition) -> None:
         """Drop the buffered records and fetch them again later."""
@@ -378,8 +386,10 @@ class Fetcher:
         position = self._advance(partition, decoded)
         if decoded.failure is not None:
             partition.buffer.appendleft(Failure(decoded.failure))
+        if skipped := partition.skipped:
+            decoded.records[:] = [item for item in decoded.records if item.offset not in skipped]
         if decoded.records:
-            if partition.buffer:
+            if partition.buffer and not skipped:
                 position = self._add_following(partition, decoded, position)
             return Chunk(partition, decoded.records, position)
         partition.skip_to(position)

@@ -147,6 +147,8 @@ class Partition:
         self.origin: OffsetAndEpoch | None = None
         # True while the position is being looked up because a transaction was aborted.
         self.rewinding = False
+        # The offsets of failed records that the application has skipped after an abort.
+        self.skipped: set[int] = set()
         self.fetched: OffsetAndEpoch | None = None
         # Counts seeks, so that the result of a lookup for an earlier seek can be ignored.
         self.seeks = 0

@@ -1,7 +1,7 @@
 """``AsyncProducer``: sends records from an asyncio program."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from threading import get_ident
 from types import TracebackType
@@ -17,6 +17,7 @@ from millstream._client.retry import Random
 from millstream._client.transaction_input import OffsetsInput, TransactionInput
 from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._errors import InvalidTransactionStateError, MillstreamError
+from millstream._fetch.records import ConsumerRecord
 from millstream._producer.at_exit import give_up_the_last, give_up_the_transaction, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
@@ -24,9 +25,11 @@ from millstream._producer.core import ProducerCore
 from millstream._producer.dispatcher import Dispatcher
 from millstream._producer.inputs import Inputs
 from millstream._producer.intake import HeadersInput, Place
+from millstream._producer.process_loops import OnCommit, run_async
+from millstream._producer.processing import Processing, StopSignal
 from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
 from millstream._producer.record_input import check_many
-from millstream._producer.transactions import Transactions, report_failed_abort
+from millstream._producer.transactions import Transactions, report_failed_abort, report_outage
 
 
 class AsyncProducer(UnsupportedProducerNames):
@@ -59,7 +62,7 @@ class AsyncProducer(UnsupportedProducerNames):
         self._accumulator = self._core.accumulator
         self._dispatcher = Dispatcher(self._core, client, self._done)
         self._transactions = Transactions(self._core, client, self._dispatcher)
-        self._inputs = Inputs()
+        self._inputs = Inputs(self._core)
         self._accumulator.on_ready = self._schedule
         self._accumulator.on_full = self._on_full
         # The thread and event loop that started the producer. ``send`` only checks that this loop
@@ -232,6 +235,7 @@ class AsyncProducer(UnsupportedProducerNames):
             )
             done += taken
             if taken:
+                self._core.note_output()
                 deadline_ms = self._client.now_ms() + self._config.max_block_ms
                 await asyncio.sleep(0)
             if done < len(values):
@@ -267,12 +271,40 @@ class AsyncProducer(UnsupportedProducerNames):
 
     # ---- transactions
 
+    async def process(
+        self,
+        consumer: TransactionInput,
+        handler: Callable[[ConsumerRecord], Awaitable[object]],
+        *,
+        on_error: Callable[[ConsumerRecord, Exception], Awaitable[object]] | None = None,
+        on_commit: OnCommit | None = None,
+        max_attempts: int = 3,
+        stop: StopSignal | None = None,
+    ) -> None:
+        """Call ``handler`` for each record, and commit its output with the record's offset.
+
+        The handler sends with this producer. Outages, rebalances and timeouts are retried without a
+        limit. If the handler or a deserializer raises an exception, or a broker rejects the output,
+        the transaction is aborted and the record is tried again, ``max_attempts`` times in all.
+        ``on_error(record, error)`` is then called instead, and may send a dead letter. Without
+        ``on_error``, the earlier records are committed and the exception is raised.
+
+        ``on_commit(records)`` is called after each commit. The method returns once the event
+        ``stop`` is set. It raises exceptions of ``on_error`` and ``on_commit``, and errors that no
+        retry can fix, such as ProducerFencedError, PermissionDeniedError and UnknownTopicError.
+        """
+        self._transactions.check()
+        state = Processing(self._core, handler, on_error, max_attempts, stop)
+        self._inputs.attach(consumer)
+        await run_async(self, consumer, state, on_commit)
+
     @asynccontextmanager
     async def transaction(self, consumer: TransactionInput | None = None) -> AsyncIterator[None]:
         """Run an ``async with`` block as a transaction: commit it, or abort it after any exception.
 
-        With ``consumer``, the transaction also commits the offsets of all records that the
-        application has received from it, and an abort makes the consumer deliver them again.
+        With ``consumer``, the transaction also commits the offsets of the records that the
+        application has processed, and an abort makes the consumer deliver them again. Offsets that
+        were passed to ``send_offsets`` are kept. ``process`` is the simpler way to do this.
 
         Raises the errors of ``begin_transaction`` and ``commit_transaction``. The transaction has
         then been aborted. After TransactionAbortedError, continue with the next transaction.
@@ -284,22 +316,27 @@ class AsyncProducer(UnsupportedProducerNames):
             await self.begin_transaction()
         except InvalidTransactionStateError:
             raise  # The consumer's records may belong to the transaction that is open.
-        except BaseException:
+        except BaseException as error:
             self._inputs.rewind()
+            if consumer is not None:
+                report_outage(error)
             raise
         try:
             yield
             self._transactions.check_end_of_block()
             if consumer is not None:
-                await self.send_offsets(consumer)
+                await self._send_offsets(consumer, None, ends_block=True)
             await self.commit_transaction()
         except BaseException as error:
+            is_outage = consumer is not None and self._dispatcher.connection_error is not None
             try:
                 await self.abort_transaction(
                     exit_timeout(error) or self._config.request_timeout_ms / 1000
                 )
             except MillstreamError as failure:
                 report_failed_abort(error, failure)
+            if is_outage:
+                report_outage(error)
             raise
 
     async def init_transactions(self, timeout: float | None = None) -> None:
@@ -322,21 +359,29 @@ class AsyncProducer(UnsupportedProducerNames):
         """
         self._client.check_usable()
         await self._transactions.begin()
+        self._inputs.begun()
 
     async def send_offsets(
         self, consumer: TransactionInput, offsets: OffsetsInput | None = None
     ) -> None:
         """Commit a consumer's offsets together with the open transaction.
 
-        The default is the offsets after all records that the application has received. From now on,
-        every abort returns the consumer to its committed offsets. The consumer needs group.id and
-        enable.auto.commit=false. After any error, the transaction can only be aborted.
+        The default is the offsets after the records that the application has processed. From now
+        on, every abort returns the consumer to its committed offsets. The consumer needs group.id
+        and enable.auto.commit=false. After any error, the transaction can only be aborted.
         """
+        await self._send_offsets(consumer, offsets, ends_block=False)
+
+    async def _send_offsets(
+        self, consumer: TransactionInput, offsets: OffsetsInput | None, *, ends_block: bool
+    ) -> None:
         self._client.check_usable()
         self._transactions.check_open()
         try:
             self._inputs.attach(consumer)
-            await self._transactions.send_offsets(consumer._take_offsets(offsets))
+            await self._transactions.send_offsets(
+                consumer._take_offsets(offsets, ends_block=ends_block)
+            )
         except BaseException as error:
             self._transactions.fail(error)
             raise

@@ -9,6 +9,7 @@ from millstream._client.clock import Clock
 from millstream._client.cluster import ClusterCache
 from millstream._client.config import ProducerConfig
 from millstream._client.retry import Random
+from millstream._client.transaction_input import Activity
 from millstream._errors import BufferFullError, MillstreamError, UnsupportedCodecError
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import DeliveryCallback
@@ -39,7 +40,7 @@ class ProducerCore:
         except CodecError as error:
             raise UnsupportedCodecError(str(error)) from None
         self.config = config
-        self._clock = clock
+        self.clock, self.random = clock, random
         self.accumulator = Accumulator(config, clock, random)
         self.sender = Sender(config, self.accumulator, cluster, random)
         self._failed_before = 0
@@ -50,13 +51,33 @@ class ProducerCore:
         # How often to check timeouts while records wait.
         shortest_ms = min(config.delivery_timeout_ms, config.request_timeout_ms)
         self.timeout_check_ms = max(_TICK_MS_MIN, min(_TICK_MS_MAX, shortest_ms // 10))
+        self._activities: list[Activity] = []
         self._use_intake()
         self.accumulator.on_renewed = self._use_intake
+
+    def report_output_to(self, activities: list[Activity]) -> None:
+        """Notify the consumers of this producer's transactions of every send."""
+        self._activities = activities
+        self._use_intake()
+
+    def note_output(self) -> None:
+        """Notify the consumers that the application is sending output."""
+        for activity in self._activities:
+            activity.steps += 1
+
+    def _reporting(self, append: Append) -> Append:
+        def report_and_append(*record: Any, **options: Any) -> Place | None:
+            place = append(*record, **options)
+            if place is not None:
+                self.note_output()
+            return place
+
+        return report_and_append if self._activities else append
 
     def _use_intake(self) -> None:
         while True:
             intake = self.accumulator.intake
-            self.append: Append = self._appender(intake)
+            self.append: Append = self._reporting(self._appender(intake))
             if self.accumulator.intake is intake:  # not replaced meanwhile
                 return
 
@@ -107,7 +128,7 @@ class ProducerCore:
 
     def throttled(self) -> MillstreamError | None:
         """Return the quota that a broker has recently reported as exceeded."""
-        return self.sender.throttled(self._clock.monotonic_ms())
+        return self.sender.throttled(self.clock.monotonic_ms())
 
     def buffer_full(self) -> BufferFullError:
         """Return the error that a send raises when buffer.memory is exhausted."""

@@ -7,16 +7,17 @@ event loop.
 from contextlib import suppress
 from weakref import WeakKeyDictionary
 
-from millstream._client.transaction_input import TransactionInput, next_moment
+from millstream._client.transaction_input import Activity, TransactionInput, next_moment
 from millstream._errors import InvalidRequestError, MillstreamError
+from millstream._producer.core import ProducerCore
 
 
 class Inputs:
     """Remembers each consumer from its first use, so that every later abort rewinds it."""
 
-    def __init__(self) -> None:
-        # A dictionary instead of a set, so that consumers are rewound in a fixed order.
-        self._consumers: WeakKeyDictionary[TransactionInput, None] = WeakKeyDictionary()
+    def __init__(self, core: ProducerCore) -> None:
+        self._core = core
+        self._consumers: WeakKeyDictionary[TransactionInput, Activity] = WeakKeyDictionary()
         self._last_abort = 0
 
     def attach(self, consumer: TransactionInput) -> None:
@@ -28,8 +29,13 @@ class Inputs:
                 f"expected a Consumer or an AsyncConsumer of the package millstream, not {name}"
             )
         if consumer not in self._consumers:
-            consumer._attach_to_producer(self._last_abort)
-            self._consumers[consumer] = None
+            self._consumers[consumer] = consumer._attach_to_producer(self._last_abort)
+            self._core.report_output_to(list(self._consumers.values()))
+
+    def begun(self) -> None:
+        """Note that the application has begun a transaction."""
+        for activity in self._consumers.values():
+            activity.steps = activity.begun_at = activity.steps + 1
 
     def rewind(self) -> None:
         """Return all consumers to their committed offsets.

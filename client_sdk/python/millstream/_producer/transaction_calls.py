@@ -6,7 +6,12 @@ from millstream._client import methods
 from millstream._client.async_client import AsyncClient
 from millstream._client.config import ProducerConfig
 from millstream._client.transaction_input import GroupOffsets
-from millstream._errors import MillstreamError, UnknownTopicError, UnsupportedError
+from millstream._errors import (
+    MillstreamError,
+    TransactionAbortedError,
+    UnknownTopicError,
+    UnsupportedError,
+)
 from millstream._errors.status import from_reason
 from millstream._producer.call import ProducerIdentity
 from millstream.v1 import group_coordinator_service_pb2 as group_pb
@@ -92,6 +97,11 @@ class TransactionCalls:
             error = _worst_error(response)
             if error is None:
                 return
+            # The consumer knows a topic's id only if the topic has existed.
+            if isinstance(error, UnknownTopicError) and all(
+                item.topic_id for item in offsets.offsets
+            ):
+                raise TransactionAbortedError(f"an input topic was deleted: {error.message}")
             client.forget_coordinator(offsets.group_id)
             await asyncio.sleep(attempts.delay_ms(error, client.now_ms(), idempotent=True) / 1000)
 

@@ -12,6 +12,7 @@ from typing import Any
 from millstream._client.async_client import AsyncClient
 from millstream._client.transaction_input import GroupOffsets
 from millstream._errors import (
+    BufferFullError,
     ClientClosedError,
     InternalServerError,
     InvalidConfigError,
@@ -22,6 +23,7 @@ from millstream._errors import (
     ProducerFencedError,
     TimedOutError,
     TransactionAbortedError,
+    UnavailableError,
 )
 from millstream._loggers import get_logger
 from millstream._producer.call import ProducerIdentity
@@ -66,6 +68,11 @@ class Transactions:
     def in_progress(self) -> bool:
         """True if a transaction has begun and has not ended. This is thread-safe."""
         return self._state.phase is not Phase.IDLE
+
+    @property
+    def failure(self) -> MillstreamError | None:
+        """The reason why the open transaction cannot commit, or None. This is thread-safe."""
+        return self._sender.fatal or self._state.failure
 
     def check(self) -> None:
         """Raise an error unless the producer can run transactions. This is thread-safe."""
@@ -143,7 +150,9 @@ class Transactions:
     def fail(self, error: BaseException) -> BaseException:
         """Doom the transaction because offsets are missing, and return the error to raise."""
         if not self._state.may_send:
-            return error
+            # A batch has failed meanwhile, usually for the same reason.
+            is_consequence = isinstance(error, MillstreamError) and not error.fatal
+            return self._state.refusal() if is_consequence and self._state.failure else error
         if not isinstance(error, MillstreamError):
             self._doom(TransactionAbortedError("send_offsets() was interrupted"))
             return error
@@ -356,6 +365,28 @@ def report_failed_abort(error: BaseException, failure: MillstreamError) -> None:
         raise copy_of(failure, indeterminate=False) from error
     if failure.code != getattr(error, "code", None):
         error.add_note(f"while aborting the transaction: {failure}")
+
+
+class _AbortedByTimeoutError(TimedOutError, TransactionAbortedError):
+    pass
+
+
+class _AbortedByOutageError(UnavailableError, TransactionAbortedError):
+    pass
+
+
+class _AbortedByFullBufferError(BufferFullError, TransactionAbortedError):
+    pass
+
+
+def report_outage(error: BaseException) -> None:
+    """Raise an outage's error as a TransactionAbortedError, after which a loop polls again.
+
+    The error also keeps its own class, which programs may catch.
+    """
+    for kind in (_AbortedByTimeoutError, _AbortedByOutageError, _AbortedByFullBufferError):
+        if isinstance(error, MillstreamError) and error.code == kind.code:
+            raise kind(error.message, indeterminate=False, details=error.details) from error
 
 
 def _milliseconds(timeout: float | None) -> int | None:

@@ -1,0 +1,124 @@
+"""The loops of ``Producer.process`` and ``AsyncProducer.process``. ``Processing`` decides."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
+from inspect import isasyncgen, isawaitable, iscoroutine, iscoroutinefunction, isgenerator
+from typing import Any, Protocol
+
+from millstream._client.transaction_input import Deserialize, TransactionInput
+from millstream._errors import InvalidRequestError, MillstreamError
+from millstream._fetch.records import ConsumerRecord
+from millstream._producer.processing import POLL_MS, Processing, WrongHandlerError
+from millstream._producer.transactions import Transactions
+
+OnCommit = Callable[[list[ConsumerRecord]], object]
+
+
+class _Blocking(Protocol):
+    _transactions: Transactions
+
+    def init_transactions(self) -> None: ...
+
+    def transaction(self, consumer: TransactionInput) -> AbstractContextManager[None]: ...
+
+
+class _Async(Protocol):
+    _transactions: Transactions
+
+    async def init_transactions(self) -> None: ...
+
+    def transaction(self, consumer: TransactionInput) -> AbstractAsyncContextManager[None]: ...
+
+
+def run_blocking(
+    producer: _Blocking, consumer: TransactionInput, state: Processing, on_commit: OnCommit | None
+) -> None:
+    """Process records in the calling thread."""
+    if iscoroutinefunction(consumer._poll_records):
+        raise InvalidRequestError("a Producer processes a Consumer, not an AsyncConsumer")
+    with _raw_records(consumer) as deserialize:
+        while not state.must_stop:
+            try:
+                producer.init_transactions()
+                records = consumer._poll_records(state.limit, POLL_MS)
+                with producer.transaction(consumer), _calling(producer, consumer, state):
+                    for result in state.calls(records, deserialize):
+                        _check_has_run(result)
+            except Exception as error:  # noqa: BLE001 - raised again unless it can be retried
+                time.sleep(state.failed(error))
+                continue
+            if (done := state.committed()) and on_commit is not None:
+                _check_has_run(on_commit(done))
+
+
+async def run_async(
+    producer: _Async, consumer: TransactionInput, state: Processing, on_commit: OnCommit | None
+) -> None:
+    """Process records in the calling task."""
+    if not iscoroutinefunction(consumer._poll_records):
+        raise InvalidRequestError("an AsyncProducer processes an AsyncConsumer, not a Consumer")
+    with _raw_records(consumer) as deserialize:
+        while not state.must_stop:
+            try:
+                await producer.init_transactions()
+                records = await consumer._poll_records(state.limit, POLL_MS)
+                async with producer.transaction(consumer):
+                    with _calling(producer, consumer, state):
+                        for result in state.calls(records, deserialize):
+                            _check_has_run(await _awaitable(result))
+            except Exception as error:  # noqa: BLE001 - raised again unless it can be retried
+                await asyncio.sleep(state.failed(error))
+                continue
+            done = state.committed()
+            if done and on_commit is not None and isawaitable(result := on_commit(done)):
+                await result
+
+
+@contextmanager
+def _raw_records(consumer: TransactionInput) -> Iterator[Deserialize]:
+    """Deserialize in the loop instead of the poll, so that ``on_error`` receives those errors."""
+    consumer._use_deserializers(False)
+    try:
+        yield consumer._deserializer()
+    finally:
+        with suppress(MillstreamError):  # The consumer is closed.
+            consumer._use_deserializers(True)
+
+
+@contextmanager
+def _calling(
+    producer: _Blocking | _Async, consumer: TransactionInput, state: Processing
+) -> Iterator[None]:
+    """Enclose a transaction's calls of the application, and return the unused records."""
+    try:
+        yield
+    except Exception:
+        state.interrupted(producer._transactions.failure)
+        raise
+    if state.rest:
+        consumer._give_back(list(state.rest))
+
+
+def _check_has_run(result: object) -> None:
+    if result is None:
+        return
+    if iscoroutine(result):
+        result.close()
+        raise WrongHandlerError(
+            "the function has returned a coroutine that was not awaited; an async function needs "
+            "AsyncProducer.process, and must await producer.send"
+        )
+    if isgenerator(result) or isasyncgen(result):
+        raise WrongHandlerError("the function must call producer.send instead of yielding output")
+
+
+def _awaitable(result: object) -> Awaitable[Any]:
+    """Reject a plain function, whose calls of ``AsyncProducer.send`` would send nothing."""
+    if not isawaitable(result):
+        _check_has_run(result)
+        raise WrongHandlerError(
+            "AsyncProducer.process needs async functions as handler and on_error"
+        )
+    return result
