@@ -243,6 +243,10 @@ overload: setup ## Send ten times the load that nodes can handle, through each p
 storm: setup ## Run a group whose members and coordinators keep leaving and returning: MEMBERS PARTITIONS SECONDS SIZES SEED
 	@$(BIN)/python -m tools.campaigns.storm
 
+.PHONY: processing
+processing: setup ## Check that Producer.process handles each record exactly once under faults: SECONDS RATE SEED
+	@$(BIN)/python -m tools.campaigns.processing
+
 .PHONY: takeover
 takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
 	@$(BIN)/python -m tools.campaigns.takeover

@@ -1,0 +1,1 @@
+"""The campaign for ``Producer.process``."""
