@@ -1,4 +1,4 @@
-"""Pings detect a connection to a hung process, which TCP would close only after many minutes."""
+"""Connections to a hung process or a vanished host are closed long before TCP would give up."""
 
 import asyncio
 import os
@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import grpc
 import pytest
@@ -15,6 +16,7 @@ from millstream._client.connection import channel_options
 from millstream.transport import Channel
 from millstream_raft.transport import CHANNEL_OPTIONS
 from millstream_server.runtime.network.channels import OPTIONS
+from tests.cluster.machines.network import run_story
 
 _SERVER = """
 import time
@@ -83,3 +85,7 @@ async def test_a_quiet_connection_is_pinged_on_and_on(
         with pytest.raises(grpc.RpcError) as caught:
             await stream.read()
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
+
+
+def test_a_vanished_host_loses_its_connections_and_a_busy_host_keeps_them(tmp_path: Path) -> None:
+    run_story("dead_hosts", str(tmp_path))

@@ -17,7 +17,7 @@ from tests.cluster.manual import Terminal
 from tests.cluster.replicated import wait_until
 from tests.programs import installed
 
-_ISOLATED = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
+ISOLATED = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 _BRIDGE = "machines"
 _FIRST = "10.0.0.1"
 _STORY_S = 540
@@ -32,9 +32,9 @@ def run_story(module: str, *arguments: str) -> None:
     """Run a module of this package, which must succeed. Skips the test without the privileges."""
     for name, package in (("unshare", "util-linux"), ("nsenter", "util-linux"), ("ip", "iproute2")):
         installed(name, package)
-    if subprocess.run([*_ISOLATED, "true"], capture_output=True, check=False).returncode:
+    if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
         pytest.skip("this user may not create network namespaces")
-    program = [*_ISOLATED, sys.executable, "-m", f"{__package__}.{module}", *arguments]
+    program = [*ISOLATED, sys.executable, "-m", f"{__package__}.{module}", *arguments]
     done = subprocess.run(program, capture_output=True, text=True, timeout=_STORY_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -46,8 +46,10 @@ class Machines:
         self._folder = folder
         self._environment = {**_PATIENT, **environment}
         self._terminals: dict[str, Terminal] = {}
+        self._links: dict[str, str] = {}
         _ip("link set lo up")
-        _ip(f"link add {_BRIDGE} type bridge")
+        # A bridge otherwise takes the MAC address of one of its ports, which may vanish.
+        _ip(f"link add {_BRIDGE} address 02:00:00:00:00:01 type bridge")
         _ip(f"address add {_FIRST}/16 dev {_BRIDGE}")
         _ip(f"link set {_BRIDGE} up")
 
@@ -69,12 +71,19 @@ class Machines:
         """Kill everything that runs on a machine."""
         self[address].close(signal.SIGKILL)
 
+    def vanish(self, address: str) -> None:
+        """Remove a machine without closing its connections. Its next use creates a new machine
+        with the same folder."""
+        _ip(f"link delete {self._links.pop(address)}")
+        self._terminals.pop(address).close(signal.SIGKILL)
+
     def _connect(self, address: str) -> tuple[str, ...]:
         holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"]).pid
         own = os.readlink("/proc/self/ns/net")
         wait_until(lambda: os.readlink(f"/proc/{holder}/ns/net") != own, "a network namespace")
         _ip(f"link add to{holder} type veth peer name eth0 netns {holder}")
         _ip(f"link set to{holder} master {_BRIDGE} up")
+        self._links[address] = f"to{holder}"
         inside = ("nsenter", "--target", str(holder), "--net")
         for command in ("link set lo up", f"address add {address}/16 dev eth0", "link set eth0 up"):
             _ip(command, inside)

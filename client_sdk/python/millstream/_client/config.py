@@ -62,7 +62,10 @@ class ClientConfig:
         540_000, "Close a connection that has been idle for this long. 0: never.", minimum=0
     )
     keepalive_time_ms: int = key(
-        10_000, "Ping a silent connection after this time, to detect a dead peer.", minimum=5_000
+        10_000,
+        "Ping a silent connection after this time, to detect a frozen peer. A connection is closed "
+        "if the peer's host acknowledges no TCP packet for about half of this time.",
+        minimum=5_000,
     )
     keepalive_timeout_ms: int = key(
         30_000,

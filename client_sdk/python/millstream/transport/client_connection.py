@@ -1,10 +1,13 @@
 """The client side of an HTTP/2 connection."""
 
+import asyncio
 import os
+import socket
 from collections.abc import Callable
 from typing import Protocol
 
 from millstream.transport.connection import FRAME_BYTES_MAX, Connection, Limits
+from millstream.transport.dead_hosts import start_probes, tcp_state
 from millstream.transport.frames import (
     ENABLE_PUSH,
     INITIAL_WINDOW_SIZE,
@@ -22,6 +25,8 @@ from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields
 from millstream.transport.messages import MessageReader
 from millstream.transport.stream import Stream, StreamOwner
 from millstream.transport.windows import HeldBytes
+
+_HOST_CHECK_PAUSE_S_MIN = 1.0
 
 
 class StreamUser(StreamOwner, Protocol):
@@ -53,6 +58,28 @@ class ClientConnection(Connection):
         self._streams_max = STREAM_ID_MAX
         # True once no more streams can be opened.
         self.draining = False
+        self._host_timeout_s = limits.keepalive_s / 2
+        self._host_check: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        super().connection_made(transport)
+        endpoint = transport.get_extra_info("socket")
+        if endpoint is not None and self._host_timeout_s:
+            start_probes(endpoint, self._host_timeout_s)
+            self._check_host(endpoint)
+
+    def _check_host(self, endpoint: socket.socket) -> None:
+        """Abort the connection if the server's host has vanished, or else check again later."""
+        transport = self.transport
+        if transport is None or transport.is_closing() or (state := tcp_state(endpoint)) is None:
+            return
+        if state.is_dead(self._host_timeout_s):
+            transport.abort()
+            self._end(f"the peer's host has acknowledged nothing for {state.silent_s:.0f} s")
+            return
+        pause_s = max(self._host_timeout_s - state.silent_s, _HOST_CHECK_PAUSE_S_MIN)
+        self._host_check = self.loop.call_later(pause_s, self._check_host, endpoint)
 
     def _greeting(self) -> bytes:
         return PREFACE + settings_frame(
@@ -152,6 +179,8 @@ class ClientConnection(Connection):
             self._on_room()
 
     def _lost(self, reason: str) -> None:
+        if self._host_check is not None:
+            self._host_check.cancel()
         if not self.draining:
             self.draining = True
             self._on_lost(reason)

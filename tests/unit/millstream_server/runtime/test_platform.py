@@ -22,6 +22,8 @@ ALLOWED = {
     "services/millstream_server/runtime/monitoring/process_metrics.py",
     # The SDK cannot import the server. This module does nothing without glibc.
     "client_sdk/python/millstream/_client/malloc.py",
+    # It uses only the socket options that the system has.
+    "client_sdk/python/millstream/transport/dead_hosts.py",
 }
 # Calls, constants and paths that only one system has, or that behave differently on the other.
 NOT_PORTABLE = re.compile(
