@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from millstream import AsyncProducer
+from millstream import AsyncAdmin, AsyncProducer, UnavailableError
 from millstream._producer import dispatcher
 from tests.fakes import consuming, fetch_broker
 from tests.fakes.broker import FakeBroker, FakeCluster, Fault
@@ -140,3 +140,32 @@ async def test_a_consumer_continues_at_its_position_at_the_new_address() -> None
             records += await consuming.read(reader, 10)
     assert [record.offset for record in records] == list(range(20))
     assert consuming.asked(new)[0].offset == 10
+
+
+async def call_stopped_node(cluster: FakeCluster, admin: AsyncAdmin) -> asyncio.Task[Any]:
+    """Stop node 2, and return a call to it that has tried its address."""
+    await asyncio.to_thread(cluster.brokers[1].stop)
+    admin._client.addresses.current = lambda: cluster.brokers[0].address
+    call = asyncio.create_task(admin.describe_log_dirs([2]))
+    await until(lambda: cluster.brokers[1].address in admin._client._channels)
+    return call
+
+
+async def test_an_admin_call_follows_a_node_that_restarts_at_a_new_address(
+    cluster: FakeCluster, new_port: int
+) -> None:
+    async with AsyncAdmin(bootstrap_servers=cluster.brokers[0].address) as admin:
+        call = await call_stopped_node(cluster, admin)
+        cluster.brokers[1].advertised_port = new_port
+        cluster.bump()
+        assert [log_dir.node_id for log_dir in await call] == [2]
+
+
+async def test_an_admin_call_stops_waiting_for_an_unregistered_node(cluster: FakeCluster) -> None:
+    async with AsyncAdmin(bootstrap_servers=cluster.brokers[0].address) as admin:
+        call = await call_stopped_node(cluster, admin)
+        cluster.brokers.pop()
+        cluster.bump()
+        admin._client.use_topic("t")  # The fake reports a removed node only to a new watch.
+        with pytest.raises(UnavailableError, match="node 2 was unregistered"):
+            await call

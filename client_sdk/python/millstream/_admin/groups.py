@@ -48,8 +48,8 @@ async def list_groups(operation: Operation, states: Iterable[str]) -> list[Group
     ]
 
     async def query(node: NodeInfo) -> list[GroupListing]:
-        response = await operation.call(
-            methods.LIST_GROUPS, pb.ListGroupsRequest(states=wanted), address=node.address
+        response = await operation.call_node(
+            node, methods.LIST_GROUPS, pb.ListGroupsRequest(states=wanted)
         )
         return [
             GroupListing(

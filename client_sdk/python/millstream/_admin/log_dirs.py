@@ -28,10 +28,8 @@ async def describe_log_dirs(
         brokers = [nodes[node_id] for node_id in ids]
 
     async def query(node: NodeInfo) -> list[LogDirInfo]:
-        response = await operation.call(
-            methods.DESCRIBE_LOG_DIRS,
-            pb.DescribeLogDirsRequest(topics=wanted),
-            address=node.address,
+        response = await operation.call_node(
+            node, methods.DESCRIBE_LOG_DIRS, pb.DescribeLogDirsRequest(topics=wanted)
         )
         return [_log_dir(response.node_id, each) for each in response.log_dirs]
 

@@ -8,9 +8,9 @@ from typing import Any, TypeVar
 
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient
-from millstream._client.cluster import ClusterChange
+from millstream._client.cluster import ClusterChange, NodeInfo
 from millstream._client.methods import Method, Q, R
-from millstream._errors import MillstreamError, TimedOutError, UnknownSessionError
+from millstream._errors import MillstreamError, TimedOutError, UnavailableError, UnknownSessionError
 from millstream.v1 import metadata_service_pb2 as metadata
 
 Item = TypeVar("Item")
@@ -41,11 +41,28 @@ class Operation:
         self._session = session
         self._deadline_ms = client.now_ms() + timeout_ms
 
-    async def call(self, method: Method[Q, R], request: Q, *, address: str | None = None) -> R:
-        """Send a request to ``address``, or to any broker."""
+    async def call(self, method: Method[Q, R], request: Q) -> R:
+        """Send a request to any broker."""
+        return await self._client.call(method, request, timeout_ms=self._remaining_ms())
+
+    async def call_node(self, node: NodeInfo, method: Method[Q, R], request: Q) -> R:
+        """Send a request to a node. Retries follow the node to a new address, and raise
+        UnavailableError once it is unregistered."""
+        addresses = self._addresses_of(node)
         return await self._client.call(
-            method, request, address=address, timeout_ms=self._remaining_ms()
+            method, request, address_of=lambda: next(addresses), timeout_ms=self._remaining_ms()
         )
+
+    def _addresses_of(self, node: NodeInfo) -> Iterator[str]:
+        """Yield the address for each attempt. At first, ``node`` may be newer than the watch."""
+        cluster = self._client.cluster
+        was_watched = node.node_id in cluster.nodes
+        yield node.address
+        while not was_watched and node.node_id not in cluster.nodes:
+            yield node.address
+        while (current := cluster.nodes.get(node.node_id)) is not None:
+            yield current.address
+        raise UnavailableError(f"node {node.node_id} was unregistered before it responded")
 
     async def call_group(self, group_id: str, method: Method[Q, R], request: Q) -> R:
         """Send a request to the coordinator of a group."""
