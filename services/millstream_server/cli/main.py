@@ -32,7 +32,7 @@ def _show_version(wanted: bool) -> None:
     if wanted:
         import importlib.metadata
 
-        print(importlib.metadata.version("millstream"))
+        Output().line(importlib.metadata.version("millstream"))
         raise Finished(EXIT_OK)
 
 
@@ -96,8 +96,4 @@ def _report_usage(error: Exception, given: Sequence[str]) -> int:
 
 
 def _print_error(message: str) -> None:
-    from millstream_server.cli.logs.rendering.terminal_text import visible
-
-    # A message can quote a record or a server.
-    message = "\n".join(map(visible, message.split("\n")))
-    print(f"{PROGRAM}: {message}", file=sys.stderr, flush=True)
+    Output().warn(f"{PROGRAM}: {message}")

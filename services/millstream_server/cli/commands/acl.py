@@ -182,7 +182,7 @@ def delete(
             output.note(f"would delete {count}")
             return
         if not invocation.assume_yes:
-            print(f"These ACLs match:{acl_lines(found)}", file=output.stderr)
+            output.warn(f"These ACLs match:{acl_lines(found)}")
         widens = any(acl.permission == "DENY" for acl in found)
         invocation.confirm(f"{'Deleting a deny ACL can give access. ' * widens}Delete {count}?")
         # Only the confirmed ACLs are deleted. Denials go last, in case a later request fails.
@@ -299,7 +299,7 @@ def check(
     pairs = list(zip(resources, decisions, strict=True))
     for resource, decision in pairs if output.for_people else ():
         verdict = "allowed" if decision else "denied"
-        print(f"{name} on {resource} is {verdict}: {decision.explanation}", file=output.stdout)
+        output.line(f"{name} on {resource} is {verdict}: {decision.explanation}")
     output.show(
         [
             {"resourceType": resource.type, "resourceName": resource.name, **document(decision)}

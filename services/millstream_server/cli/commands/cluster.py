@@ -75,6 +75,6 @@ def _show(invocation: Invocation, assessment: Assessment) -> None:
     if document["findings"]:
         invocation.output.show(document, Table(_FINDING_COLUMNS, document["findings"]))
     elif invocation.output.for_people:
-        print(title, file=invocation.output.stdout)
+        invocation.output.line(title)
     else:
         invocation.output.show(document)

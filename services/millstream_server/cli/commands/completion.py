@@ -30,4 +30,4 @@ def completion(
     script = get_completion_script(
         prog_name="millstream", complete_var="_MILLSTREAM_COMPLETE", shell=shell
     )
-    print(script, file=invocation.output.stdout)
+    invocation.output.line(script)

@@ -28,6 +28,7 @@ from millstream_server.cli.invocation.properties import (
     parse_assignments,
     read_properties_file,
 )
+from millstream_server.runtime.text.control_characters import visible_lines
 from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 if TYPE_CHECKING:
@@ -124,7 +125,7 @@ class Invocation:
             return
         if not sys.stdin.isatty():
             raise CommandError(f"{question} Cannot ask without a terminal: pass --yes to confirm")
-        if not typer.confirm(question, err=True):
+        if not typer.confirm(visible_lines(question), err=True):
             raise CommandError("nothing was changed")
 
     def _request_limits(self) -> dict[str, Any]:
@@ -304,7 +305,7 @@ def _guarded(
         raise
     except Exception as error:
         if common["verbose"] >= _TRACEBACK_VERBOSITY:
-            traceback.print_exc()
+            invocation.output.warn(traceback.format_exc().rstrip())
         if isinstance(error, CommandError):
             raise
         # Imported here, because a successful command may not need the SDK at all.
@@ -339,6 +340,16 @@ def _suggestion(invocation: Invocation, error: "MillstreamError") -> str:
     return suggest_topic(error.details["topic"], known)
 
 
+class _LogHandler(logging.Handler):
+    """Prints the log messages of the SDK and other libraries, which may quote a node."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            Output().warn(self.format(record))
+        except Exception:  # noqa: BLE001 - a handler must not fail the code that logs
+            self.handleError(record)
+
+
 def _set_up_sdk_log(output: Output) -> None:
     """Hide the SDK's log unless -v is set, because commands report their own errors.
 
@@ -352,8 +363,9 @@ def _set_up_sdk_log(output: Output) -> None:
     if not output.quiet:
         for name in ("millstream.reach", "millstream.offsets"):
             logging.getLogger(name).setLevel(min(logger.level, logging.WARNING))
+    logging.lastResort = _LogHandler(logging.WARNING)
     if verbosity and not logger.handlers:
-        logger.addHandler(logging.StreamHandler())
+        logger.addHandler(_LogHandler())
 
 
 def build_invocation(common: Mapping[str, Any], environment: Mapping[str, str]) -> Invocation:

@@ -51,6 +51,8 @@ def _names(ctx: typer.Context, incomplete: str, ask: Callable[[Any], list[str]])
     try:
         limits = {"default.api.timeout.ms": _TIMEOUT_MS, "request.timeout.ms": _TIMEOUT_MS}
         with Admin.from_config({**properties_of(ctx.params, os.environ), **limits}) as admin:
-            return sorted(name for name in ask(admin) if name.startswith(incomplete))
+            matching = (name for name in ask(admin) if name.startswith(incomplete))
+            # The shell prints the names, and an escaped name would be a different one.
+            return sorted(filter(str.isprintable, matching))
     except Exception:  # noqa: BLE001 - completion must never print an error
         return []

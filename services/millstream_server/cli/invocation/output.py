@@ -1,6 +1,7 @@
 """Writes results: tables to a terminal, plain columns to a pipe, JSON or YAML on request.
 
-Data goes to stdout and everything else to stderr, so that a pipe gets only data.
+Data goes to stdout and everything else to stderr, so that a pipe gets only data. Commands print
+through ``Output``, which escapes control characters, because any text may quote a client or a node.
 """
 
 import json
@@ -10,6 +11,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, BinaryIO, Literal, TextIO
+
+from millstream_server.runtime.text.control_characters import (
+    UNSAFE,
+    visible,
+    visible_json,
+    visible_lines,
+)
 
 Form = Literal["table", "wide", "json", "yaml", "jsonl"]
 FORMS: tuple[Form, ...] = ("table", "wide", "json", "yaml", "jsonl")
@@ -71,10 +79,10 @@ class Output:
         if self.for_people:
             for index, table in enumerate(tables):
                 if index and self.stdout.isatty():
-                    print(file=self.stdout)
+                    self.line("")
                 self._table(table)
         elif self.form == "json":
-            print(json.dumps(document, indent=2, ensure_ascii=False), file=self.stdout)
+            self._document(json.dumps(document, indent=2, ensure_ascii=False))
         elif self.form == "jsonl":
             for item in document if isinstance(document, list) else [document]:
                 self.json_line(item)
@@ -88,22 +96,30 @@ class Output:
         if self.for_people:
             if self.stdout.isatty():
                 self.note(f"store this {name} now, because it cannot be shown again:")
-            print(secret, file=self.stdout)
+            self.line(secret)
         self.show({**document, name: secret})
 
     def json_line(self, item: Any) -> None:
         """Write one item as a line of JSON."""
-        print(json.dumps(item, ensure_ascii=False), file=self.stdout)
+        self._document(json.dumps(item, ensure_ascii=False))
+
+    def line(self, text: str) -> None:
+        """Print text on stdout."""
+        print(visible_lines(text), file=self.stdout)
+
+    def warn(self, text: str) -> None:
+        """Print text on stderr, even if ``-q`` is set."""
+        print(visible_lines(text), file=self.stderr, flush=True)
 
     def note(self, text: str) -> None:
         """Print a line on stderr, unless ``-q`` is set."""
         if not self.quiet:
-            print(text, file=self.stderr, flush=True)
+            self.warn(text)
 
     def detail(self, text: str) -> None:
         """Print a line on stderr if ``-v`` is set."""
         if self.verbosity:
-            print(text, file=self.stderr, flush=True)
+            self.warn(text)
 
     @contextmanager
     def progress(self, label: str, total: int | None, unit: str = "") -> Iterator["Progress"]:
@@ -117,28 +133,28 @@ class Output:
 
         console = Console(file=self.stderr, no_color=not self.color)
         columns = (
-            TextColumn("{task.description}"),
+            TextColumn("{task.description}", markup=False),
             BarColumn(),
             MofNCompleteColumn(),
             TextColumn(unit),
             TimeRemainingColumn(),
         )
         with Bar(*columns, console=console, transient=True) as bar:
-            yield Progress(bar, bar.add_task(label, total=total))
+            yield Progress(bar, bar.add_task(visible(label), total=total))
 
     def _table(self, table: Table) -> None:
         columns = [column for column in table.columns if self.form == "wide" or not column.wide]
         if not table.rows and table.empty:
             self.note(table.empty)
             return
-        cells = [[_cell(row.get(column.key)) for column in columns] for row in table.rows]
+        cells = [[visible(_cell(row.get(column.key))) for column in columns] for row in table.rows]
         if self.stdout.isatty():
             self._rich_table(table, columns, cells)
             return
         if table.title:
-            print(table.title, file=self.stdout)
+            self.line(visible(table.title))
         for line in plain_columns(columns, cells):
-            print(line, file=self.stdout)
+            self.line(line)
 
     def _rich_table(
         self, table: Table, columns: Sequence[Column], cells: Iterable[Sequence[str]]
@@ -148,20 +164,29 @@ class Output:
         from rich.table import Table as RichTable
         from rich.text import Text
 
-        drawn = RichTable(
-            title=table.title or None, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False
-        )
+        # `Text`, so that rich does not interpret brackets as markup.
+        title = Text(visible(table.title), "table.title")
+        drawn = RichTable(title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False)
         for column in columns:
             drawn.add_column(column.title, justify="right" if column.right else "left")
         for row in cells:
-            # `Text`, so that rich does not interpret brackets in a value as markup.
             drawn.add_row(*(Text(cell) for cell in row))
         Console(file=self.stdout, no_color=not self.color, highlight=False).print(drawn)
 
     def _yaml(self, document: Any) -> None:
         import yaml
 
-        yaml.safe_dump(document, self.stdout, sort_keys=False, allow_unicode=True)
+        class Dumper(yaml.SafeDumper):
+            def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> Any:
+                # YAML has JSON's escapes, but only between double quotes.
+                is_unsafe = UNSAFE.search(value)
+                return super().represent_scalar(tag, value, '"' if is_unsafe else style)
+
+        text = yaml.dump(document, Dumper=Dumper, sort_keys=False, allow_unicode=True)
+        self._document(text.removesuffix("\n"))
+
+    def _document(self, text: str) -> None:
+        print(visible_json(text), file=self.stdout)
 
 
 class Progress:

@@ -56,7 +56,7 @@ class Announcement:
             from millstream_server.cli.local.sample.feed import SampleFeed
 
             settings = secured.admin_settings(address) if secured else None
-            self._feed = SampleFeed(address, Path(folder), output.stderr, self._write, settings)
+            self._feed = SampleFeed(address, Path(folder), output, self._write, settings)
 
     def ready(self) -> None:
         """Call this when the cluster is ready. It does not wait for the sample logs."""
@@ -86,7 +86,8 @@ class Announcement:
             return
         secured = self._secured
         text = self._secure_text(secured, has_sample) if secured else self._open_text(has_sample)
-        print(text, file=self._output.stdout, flush=True)
+        self._output.line(text)
+        self._output.stdout.flush()
 
     def _document(self) -> dict[str, str]:
         result = {"bootstrapServers": self._address, "dataDir": self._folder}

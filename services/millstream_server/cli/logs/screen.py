@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, TextIO
 
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.logs.rendering.notes import progress_row
-from millstream_server.cli.logs.rendering.terminal_text import DIM, YELLOW, Span, painted, visible
+from millstream_server.cli.logs.rendering.terminal_text import DIM, YELLOW, Span, painted
+from millstream_server.runtime.text.control_characters import visible
 
 if TYPE_CHECKING:
     from millstream import SearchProgress

@@ -10,6 +10,7 @@ from millstream_server.cli.invocation.failures import EXIT_OK, Finished
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.records.record_columns import RecordColumns
 from millstream_server.cli.records.record_format import JsonFormat, RecordFormat
+from millstream_server.runtime.text.control_characters import visible_json, visible_lines
 
 # The usual size of a large batch. A pipe has 64 KiB by default, and over 256 KiB does not help.
 _PIPE_BYTES = 256 * 1024
@@ -25,11 +26,15 @@ def enlarge_pipe(stream: TextIO) -> None:
 
 
 class RecordWriter:
-    """Writes records with a template, or as JSON lines if the output format is not a table."""
+    """Writes records with a template, or as JSON lines if the output format is not a table.
+
+    A pipe or a file receives the exact bytes. On a terminal, control characters are escaped.
+    """
 
     def __init__(self, output: Output, template: RecordFormat) -> None:
         self._output = output
         self.format = template if output.for_people else JsonFormat()
+        self._is_terminal = output.stdout.isatty()
         # JSON is text, so it is written in the encoding of stdout.
         self._recodes = (
             not output.for_people and codecs.lookup(output.stdout.encoding).name != "utf-8"
@@ -40,7 +45,9 @@ class RecordWriter:
         reader has closed the pipe, as ``head`` does."""
         try:
             for data in map(self.format.render, batches):
-                if self._recodes:
+                if self._is_terminal:
+                    self._write_escaped(data)
+                elif self._recodes:
                     self._output.stdout.write(data.decode())
                 else:
                     self._write_bytes(memoryview(data))
@@ -48,6 +55,14 @@ class RecordWriter:
         except BrokenPipeError:
             self._output.discard()
             raise Finished(EXIT_OK) from None
+
+    def _write_escaped(self, data: bytes) -> None:
+        encoding = self._output.stdout.encoding
+        if self._output.for_people:
+            text = visible_lines(data.decode(encoding, "surrogateescape"))
+        else:
+            text = visible_json(data.decode())
+        self._write_bytes(memoryview(text.encode(encoding, "backslashreplace")))
 
     def _write_bytes(self, data: memoryview) -> None:
         # With PYTHONUNBUFFERED, the stream may write only a part, for example at Ctrl-Z.

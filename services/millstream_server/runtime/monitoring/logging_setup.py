@@ -6,6 +6,8 @@ from typing import Any
 
 import structlog
 
+from millstream_server.runtime.text.control_characters import UNSAFE, visible, visible_lines
+
 LEVELS = {
     "debug": logging.DEBUG,
     "info": logging.INFO,
@@ -42,6 +44,8 @@ def configure_logging(log_format: str, level: str, *, node_id: int | None = None
         structlog.processors.TimeStamper(fmt="iso", utc=True),
         structlog.processors.format_exc_info,
     ]
+    if log_format != "json":
+        shared.append(_escape_values)
     structlog.configure(
         processors=[*shared, renderer],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),
@@ -58,3 +62,12 @@ def configure_logging(log_format: str, level: str, *, node_id: int | None = None
     logging.basicConfig(level=LEVELS[level], handlers=[handler])
     # At the debug level, hpack logs every header that it decodes, including credentials.
     logging.getLogger("hpack").setLevel(max(LEVELS[level], logging.INFO))
+
+
+def _escape_values(_: Any, __: str, line: structlog.typing.EventDict) -> structlog.typing.EventDict:
+    """Keep the names that clients choose from controlling the terminal, or forging a line."""
+    for key, value in line.items():
+        text = value if isinstance(value, str) else repr(value)
+        if UNSAFE.search(text):
+            line[key] = visible_lines(text) if key == "exception" else visible(text)
+    return line

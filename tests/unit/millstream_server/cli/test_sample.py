@@ -11,6 +11,7 @@ import pytest
 
 from millstream import Admin, Consumer, OffsetSpec, Producer, TopicPartition
 from millstream.testing import Cluster
+from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.local.sample.feed import SampleFeed
 from millstream_server.cli.local.sample.topics import TOPICS
 from millstream_server.cli.local.sample.traffic import EXAMPLE_REQUEST_ID, sample_lines
@@ -67,7 +68,7 @@ def servers(quiet_nodes, monkeypatch):
 def started(servers, folder):
     """Start a feed, and return it with whether it stored the history and with its messages."""
     ready, messages = queue.SimpleQueue(), io.StringIO()
-    feed = SampleFeed(servers, folder, messages, ready.put)
+    feed = SampleFeed(servers, folder, Output(stderr=messages), ready.put)
     feed.start()
     return feed, ready.get(timeout=60), messages
 

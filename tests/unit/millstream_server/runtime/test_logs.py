@@ -30,6 +30,14 @@ block = Encoder().encode([("authorization", "Bearer secret")])
 configure_logging("json", "debug")
 FieldDecoder().decode(block)
 """
+QUOTES_A_CLIENT = r"""
+import logging, structlog
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
+configure_logging("console", "info")
+name = "a\x1b]0;title\x07"
+structlog.get_logger().info(name, group=name + "\nforged", groups=[name], exc_info=ValueError(name))
+logging.getLogger("asyncio").warning("%s", name)
+"""
 # The key "reason" always says why something happened.
 OTHER_NAMES_OF_REASON = {"error", "why", "cause"}
 
@@ -44,6 +52,13 @@ def test_every_line_is_json_with_the_node_id_also_those_of_libraries() -> None:
     assert "ValueError: no" in lines[1]["exception"]
     assert "ValueError: no" in lines[2]["exception"]
     assert all(line["timestamp"] and line["level"] for line in lines)
+
+
+def test_the_console_format_escapes_control_characters() -> None:
+    command = [sys.executable, "-c", QUOTES_A_CLIENT]
+    logged = subprocess.run(command, capture_output=True, check=True, timeout=60).stderr
+    assert logged.count(rb"a\x1b]0;title\x07") == 5
+    assert b"\nforged" not in logged
 
 
 def test_the_debug_level_does_not_log_the_headers_of_requests() -> None:

@@ -5,10 +5,10 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from random import Random
-from typing import TextIO
 
 from millstream import Admin, MillstreamError, Producer, Receipt
 from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.local.sample.topics import TOPICS, SampleTopics
 from millstream_server.cli.local.sample.traffic import HISTORY_MS, sample_lines
@@ -22,14 +22,14 @@ _STOP_TIMEOUT_S = 3.0
 class SampleFeed:
     """Writes the part of the history that the topics lack, and then live lines until it is stopped.
 
-    A failure stops only the feed, and is reported on ``stderr``.
+    A failure stops only the feed, and is reported on stderr.
     """
 
     def __init__(
         self,
         address: str,
         folder: Path,
-        stderr: TextIO,
+        output: Output,
         on_ready: Callable[[bool], None],
         client_settings: Mapping[str, str] | None = None,
     ) -> None:
@@ -41,7 +41,7 @@ class SampleFeed:
             "default.api.timeout.ms": _CONNECT_TIMEOUT_MS,
         }
         self._folder = folder
-        self._stderr = stderr
+        self._output = output
         self._on_ready = on_ready
         self._has_history = False
         self._stopping = threading.Event()
@@ -68,7 +68,7 @@ class SampleFeed:
             if self._stopping.is_set():
                 return
             what = "the sample logs have stopped" if self._has_history else "no sample logs"
-            print(f"millstream: {what}: {error}", file=self._stderr, flush=True)
+            self._output.warn(f"millstream: {what}: {error}")
         finally:
             if not self._has_history and not self._stopping.is_set():
                 self._on_ready(False)

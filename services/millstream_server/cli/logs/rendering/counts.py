@@ -22,9 +22,9 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     clipped,
     color_of,
     padded,
-    visible,
     width_of,
 )
+from millstream_server.runtime.text.control_characters import visible
 
 _GAP = "  "
 _BAR_WIDTH_MIN = 10

@@ -3,7 +3,8 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from millstream_server.cli.logs.rendering.terminal_text import DIM, MATCH, Span, visible
+from millstream_server.cli.logs.rendering.terminal_text import DIM, MATCH, Span
+from millstream_server.runtime.text.control_characters import visible
 
 # The number of characters that are kept on each side of a match in a shortened value.
 _SURROUNDING = 40

@@ -1,12 +1,11 @@
 """Encodes records as JSON lines for a pipe."""
 
-import re
 from collections.abc import Iterable
 
 import msgspec
 
-from millstream_server.cli.logs.rendering.terminal_text import UNSAFE
 from millstream_server.cli.records.record_format import ReadRecord, record_object
+from millstream_server.runtime.text.control_characters import visible_json
 
 _ENCODER = msgspec.json.Encoder()
 _VALIDATOR = msgspec.json.Decoder(msgspec.Raw)
@@ -34,8 +33,4 @@ def json_lines(objects: Iterable[object]) -> bytes:
     data = _ENCODER.encode_lines(objects)
     if data.isascii() and b"\x7f" not in data:
         return data
-    return UNSAFE.sub(_escape, data.decode()).encode()
-
-
-def _escape(found: re.Match[str]) -> str:
-    return "\n" if found[0] == "\n" else f"\\u{ord(found[0]):04x}"
+    return visible_json(data.decode()).encode()

@@ -17,11 +17,11 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     clipped,
     color_of,
     total_width,
-    visible,
     width_of,
     words,
     wrapped,
 )
+from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     DIM,
     Span,
     clipped,
-    visible,
     width_of,
 )
+from millstream_server.runtime.text.control_characters import visible
 
 if TYPE_CHECKING:
     from millstream import SearchProgress

@@ -1,4 +1,4 @@
-"""Makes untrusted text safe for a terminal, and measures, styles and wraps it."""
+"""Measures, styles and wraps text for a terminal."""
 
 import re
 import zlib
@@ -19,14 +19,6 @@ MATCH = "30;43"
 # These are readable on dark and light backgrounds. Red and yellow are left to the levels.
 NAME_COLORS = tuple(f"38;5;{n}" for n in (170, 33, 105, 37, 137, 173, 135, 74, 71))
 
-#: The C0 and C1 controls, the characters that reorder text or are invisible, and surrogates.
-UNSAFE = re.compile(
-    r"[\x00-\x1f\x7f-\x9f\xad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f"
-    r"\ud800-\udfff\ufeff\ufff9-\ufffb]"
-)
-_NAMED = {"\t": r"\t", "\n": r"\n", "\r": r"\r"}
-# The error handler "surrogateescape" decodes invalid bytes to these code points.
-_INVALID_BYTES = range(0xDC80, 0xDD00)
 _WORD = re.compile(r"[^ ]+| +")
 
 
@@ -35,18 +27,6 @@ class Span(NamedTuple):
 
     text: str
     style: str = PLAIN
-
-
-def visible(text: str) -> str:
-    r"""Replace every character that could control a terminal with an escape such as ``\x1b``."""
-    return UNSAFE.sub(_escape, text)
-
-
-def _escape(found: re.Match[str]) -> str:
-    code = ord(found[0])
-    if code < 0x80 or code in _INVALID_BYTES:
-        return _NAMED.get(found[0]) or f"\\x{code & 0xFF:02x}"
-    return f"\\u{code:04x}"
 
 
 def width_of(text: str) -> int:
