@@ -1,0 +1,63 @@
+"""The file or pipe from which ``produce`` reads."""
+
+import io
+import os
+import select
+import stat
+import sys
+from collections.abc import Callable
+from typing import Any
+
+_WAIT_S = 0.25
+
+
+class InputSource(io.RawIOBase):
+    """A file, or stdin for ``-``. It lets its reader do other work while no input arrives."""
+
+    def __init__(self, file: io.FileIO) -> None:
+        self._file = file
+        found = os.fstat(file.fileno())
+        #: None for a pipe or a terminal, whose input cannot be read again.
+        self.size = found.st_size if stat.S_ISREG(found.st_mode) else None
+        #: Called before each read, and repeatedly while the read waits.
+        self.on_wait: Callable[[], None] = lambda: None
+        self._is_exhausted = False
+
+    @classmethod
+    def open(cls, path: str) -> "InputSource":
+        """Open a path. Raises OSError."""
+        return cls(io.FileIO(sys.stdin.fileno(), closefd=False) if path == "-" else io.FileIO(path))
+
+    @property
+    def has_writer(self) -> bool:
+        """True while a program or a person may still add input."""
+        if self.size is not None or self._is_exhausted:
+            return False
+        if sys.platform == "win32":
+            return True
+        poll = select.poll()
+        poll.register(self._file, select.POLLIN)
+        return not any(events & select.POLLHUP for _, events in poll.poll(0))
+
+    def readinto(self, buffer: Any) -> int | None:
+        """See ``io.RawIOBase``."""
+        self.on_wait()
+        if self.size is None and sys.platform != "win32":  # Windows can only select sockets.
+            while not select.select([self._file], [], [], _WAIT_S)[0]:
+                self.on_wait()
+        count = self._file.readinto(buffer)
+        self._is_exhausted = count == 0
+        return count
+
+    def readable(self) -> bool:
+        """See ``io.RawIOBase``."""
+        return True
+
+    def isatty(self) -> bool:
+        """See ``io.RawIOBase``."""
+        return self._file.isatty()
+
+    def close(self) -> None:
+        """Close the file. stdin stays open."""
+        self._file.close()
+        super().close()

@@ -1,0 +1,113 @@
+"""``program | millstream produce`` loses no line in an outage, and reports any loss immediately."""
+
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import pytest
+
+from tests.cluster.replicated import wait_until
+from tests.fakes.broker import FakeCluster, Fault
+
+# The command, with short periods, and with an SDK whose records expire almost at once by default.
+PROGRAM = """
+import sys
+from millstream import ProducerConfig
+from millstream_server.cli.records import line_sender
+from millstream_server.cli.start import main
+line_sender._STALL_S, line_sender._CHECK_PERIOD_S = 0.3, 0.05
+ProducerConfig.__init__.__kwdefaults__["delivery_timeout_ms"] = 1
+ProducerConfig.validate = lambda config: None
+sys.exit(main())
+"""
+
+
+class Command:
+    def __init__(self, process, stderr):
+        self.process = process
+        self._stderr = stderr
+
+    def write(self, *lines):
+        self.process.stdin.write(b"".join(line + b"\n" for line in lines))
+
+    def wait_for(self, text):
+        wait_until(
+            lambda: self.process.poll() is not None or text in self._stderr.read_text(), text
+        )
+        assert text in self._stderr.read_text()
+
+    def finish(self):
+        self.process.stdin.close()
+        return self.process.wait(60)
+
+
+@pytest.fixture
+def cluster():
+    with FakeCluster() as running:
+        running.create_topic("t", 2)
+        yield running
+
+
+@pytest.fixture
+def produce(cluster, tmp_path):
+    def start(*options):
+        command = [sys.executable, "-c", PROGRAM, "produce", "t", "-b", cluster.bootstrap]
+        command += ["-X", "default.api.timeout.ms=60000", "-X", "max.block.ms=100", *options]
+        stderr = stack.enter_context((tmp_path / "stderr").open("w"))
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stderr=stderr, bufsize=0)
+        stack.enter_context(process)
+        stack.callback(process.kill)
+        return Command(process, tmp_path / "stderr")
+
+    with ExitStack() as stack:
+        yield start
+
+
+def begin_outage(cluster, command):
+    command.write(b"first")
+    wait_until(lambda: cluster.values("t"), "the first line arrives")
+    cluster.brokers[0].stop()
+
+
+@pytest.mark.parametrize(("count", "width"), [(200, 3), (30, 1_000)], ids=["lines", "bytes"])
+def test_a_full_buffer_pauses_the_input_and_no_line_is_lost(cluster, produce, count, width):
+    command = produce("-p", "0", "-X", "buffer.memory=16384", "-X", "max.request.size=2048")
+    begin_outage(cluster, command)
+    lines = [b"%0*d" % (width, number) for number in range(count)]
+    command.write(*lines)
+    command.wait_for("the input is not read")
+    cluster.brokers[0].start()
+    wait_until(lambda: len(cluster.values("t")) > count, "all lines arrive")
+    command.wait_for("t accepts records again")
+    assert command.finish() == 0
+    assert cluster.values("t") == [b"first", *lines]
+
+
+def test_a_lost_line_is_reported_while_the_input_is_silent_even_with_quiet(cluster, produce):
+    cluster.move_leader("t", 0, None)
+    cluster.script("t", 1, Fault("RECORD_TOO_LARGE"))
+    command = produce("-J", "-q")
+    command.write(b'{"value": "waits", "partition": 0}', b'{"value": "fails", "partition": 1}')
+    command.wait_for("1 record was not sent (line 2)")
+    cluster.move_leader("t", 0, 1)
+    assert command.finish() != 0
+    assert cluster.values("t") == [b"waits"]
+
+
+def test_a_paused_command_times_out_once_the_program_has_exited(cluster, produce):
+    limits = ("-X", "buffer.memory=16384", "-X", "max.request.size=2048")
+    command = produce("-p", "0", "--timeout", "100ms", *limits)
+    begin_outage(cluster, command)
+    command.write(*[b"x"] * 200)
+    command.wait_for("the input is not read")
+    assert command.finish() != 0
+    command.wait_for("the input was not read after line")
+
+
+def test_sigterm_reports_the_buffered_lines(cluster, produce):
+    cluster.move_leader("t", 0, None)
+    command = produce("-p", "0", "-X", "max.block.ms=60000")
+    command.write(b"a", b"b")
+    command.wait_for("buffering the input from line 1 on")
+    command.process.terminate()
+    command.wait_for("2 records were not sent (the first is line 1)")
