@@ -11,6 +11,8 @@ from hypothesis import HealthCheck, settings
 from millstream_server.local_cluster import process
 from tests.forked_nodes.launcher import Launcher
 
+pytest_plugins = ["tests.time_limits"]
+
 # There are no deadlines, because a busy machine must not fail a test. CI runs the same examples
 # each time. Elsewhere they are new each time, and a failure prints how to repeat it.
 settings.register_profile(

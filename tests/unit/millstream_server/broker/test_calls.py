@@ -185,7 +185,8 @@ async def test_subscribe_goes_on_with_what_comes_and_stops_at_a_time(
 ) -> None:
     node = pair[0]
     call = node.stub.Subscribe(
-        pb.SubscribeRequest(topic="logs", start=EARLIEST, stop=pb.Position(timestamp_ms=100))
+        pb.SubscribeRequest(topic="logs", start=EARLIEST, stop=pb.Position(timestamp_ms=100)),
+        timeout=60,
     )
     reading = asyncio.create_task(call.read())
     for partition in range(3):

@@ -95,6 +95,13 @@ def search(channel, topic="mixed", **fields):
     return search_grpc.SearchServiceStub(channel).Search(request, timeout=LIMIT_S)
 
 
+def values_in(tail):
+    """A tail retries a partition that fails, so waiting for its hits would last until the limit."""
+    for response in tail:
+        assert not response.progress.failures
+        yield from (hit.record.value.decode() for hit in response.hits)
+
+
 def consumer_of(cluster, topic, **config):
     consumer = Consumer(
         bootstrap_servers=cluster.bootstrap_servers, auto_offset_reset="earliest", **config
@@ -130,7 +137,7 @@ def test_waiting_readers_continue_when_the_transaction_ends(cluster, channel, ka
     ):
         assert read(consumer, len(STABLE)) == list(STABLE.values())
         tail = search(channel, topic, follow=True)
-        hits = (hit.record.value.decode() for response in tail for hit in response.hits)
+        hits = values_in(tail)
         assert [next(hits) for _ in STABLE] == list(STABLE.values())
         end(producer)
         assert read(consumer, len(expected)) == expected
