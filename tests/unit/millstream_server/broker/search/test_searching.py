@@ -26,7 +26,7 @@ from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import random_query, random_records, record_of
-from tests.fakes.waiting import until
+from tests.fakes.waiting import LIMIT_S, until
 
 SMALL = with_config(
     search_span_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100
@@ -40,7 +40,8 @@ async def node(start_broker):
 
 
 def call(node, topics=("logs",), **fields):
-    return pb_grpc.SearchServiceStub(node.channel).Search(pb.SearchRequest(topics=topics, **fields))
+    request = pb.SearchRequest(topics=topics, **fields)
+    return pb_grpc.SearchServiceStub(node.channel).Search(request, timeout=LIMIT_S)
 
 
 async def search(node, topics=("logs",), **fields):
@@ -140,6 +141,32 @@ async def test_the_time_index_limits_what_is_read(node):
     assert [hit.record.offset for hit in hits] == [3999, 3998, 3997]
     assert last.progress.limit_reached
     assert node.scrape("millstream_search_scanned_bytes_total") < size_bytes / 4
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+async def test_since_is_inclusive_and_until_is_exclusive_at_every_record(node, newest_first):
+    """Some of the records are the last of a batch, a span, a segment or the log."""
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(*[b"x" * 5000] * 30), per_batch=2)
+    assert len(node.replica("logs").log.segments.all) > 2
+    for offset in range(30):
+        asked = {"since": str(NOW_MS + offset), "until": str(NOW_MS + offset + 1)}
+        hits, _ = await search(node, newest_first=newest_first, **asked)
+        assert [hit.record.offset for hit in hits] == [offset]
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+async def test_a_cursor_continues_among_records_with_the_same_timestamp(node, newest_first):
+    await node.lead("logs", 2, **KEPT)
+    records = [(0, NOW_MS + offset // 5, None, b"x" * 9000, []) for offset in range(10)]
+    for partition in (0, 1):
+        await publish(node, records, partition=partition, per_batch=2)
+    expected = [(NOW_MS + offset // 5, number, offset) for number in (0, 1) for offset in range(10)]
+    cursor = b""
+    for place in sorted(expected, reverse=newest_first):
+        [hit], last = await search(node, newest_first=newest_first, limit=1, cursor=cursor)
+        assert (hit.record.timestamp_ms, hit.record.partition, hit.record.offset) == place
+        cursor = last.cursor
 
 
 async def test_partitions_with_only_older_records_are_not_scanned(node):
@@ -344,6 +371,7 @@ async def test_invalid_requests_name_the_mistake(node):
         (["logs"], {"since": "1M"}, "since: the M in '1M' is ambiguous"),
         (["logs"], {"until": "-1h30M"}, "until: the M in"),
         (["logs"], {"since": "1h", "until": "2h"}, "until: must be later"),
+        (["logs"], {"since": "1h", "until": "1h"}, "until: must be later"),
         (["logs"], {"until": "now", "follow": True}, "cannot be combined with until"),
         (["logs"], {"count": {}, "limit": 1}, "cannot be combined with limit"),
         (["logs"], {"cursor": b"\xff"}, "not the cursor of a search"),
