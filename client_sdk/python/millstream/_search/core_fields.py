@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, TypeVar
 
 from millstream._fetch.records import Headers
+from millstream._search.deep_json import decode_json
 from millstream._search.schema import ALIASES, LEVELS, NESTED, PAIR, RANKS
 
 T = TypeVar("T")
@@ -41,7 +42,7 @@ def json_object(text: str) -> dict[str, Any] | None:
     """Parse a line. Returns None if it is not a JSON object."""
     if text.lstrip()[:1] == "{":
         with suppress(ValueError, RecursionError):
-            document: dict[str, Any] = _JSON.decode(text)
+            document: dict[str, Any] = decode_json(_JSON, text)
             return document
     return None
 

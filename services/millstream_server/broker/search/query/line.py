@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from millstream._search.deep_json import decode_json
 from millstream._search.schema import ALIASES, NESTED, PAIR
 
 # Numbers stay as they were written, so the text that a query matches also occurs in the raw record.
@@ -20,7 +21,7 @@ _TOPIC = "@topic"
 class Line:
     """One record. Its value is parsed when the line is created."""
 
-    __slots__ = ("document", "headers", "key", "text", "topic")
+    __slots__ = ("document", "headers", "is_too_deep", "key", "text", "topic")
 
     def __init__(
         self,
@@ -35,10 +36,14 @@ class Line:
         self.text = _decoded(value or b"")
         #: None if the value is not a JSON object.
         self.document: dict[str, Any] | None = None
+        #: The value is nested too deeply to be parsed, so a query sees it as plain text.
+        self.is_too_deep = False
         if self.text.lstrip()[:1] == "{":
             try:
-                self.document = _JSON.decode(self.text)
-            except (ValueError, RecursionError):
+                self.document = decode_json(_JSON, self.text)
+            except RecursionError:
+                self.is_too_deep = True
+            except ValueError:
                 pass
 
     def texts(self) -> Iterator[str]:
