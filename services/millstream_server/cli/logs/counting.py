@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from millstream import SearchCount
+from millstream_server.cli.logs.local_counts import Period, local_counts
 from millstream_server.cli.logs.rendering.counts import (
     Count,
     chart_by_value,
@@ -34,14 +36,8 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
     buckets = None
     if grouping.interval_ms:
         buckets = Buckets.covering(grouping.interval_ms, since_ms, last_ms)
-    found = session.counts(
-        by=fields,
-        every=buckets and buckets.step_ms,
-        origin=buckets and buckets.origin_ms,
-        since=since_ms,
-        until=grouping.until_ms,
-    )
-    counts = in_buckets(((one.bucket_start_ms, one.values, one.count) for one in found), buckets)
+    counts = _counts(session, grouping, buckets)
+    session.hits = sum(count.hits for count in counts)
     if not fields and buckets is None:
         screen.write(b"%d\n" % session.hits)
     elif form == "jsonl":
@@ -54,6 +50,25 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
         screen.write_rows(chart_by_value(shown, fields, session.hits, screen.width))
         if len(shown) < len(counts):
             screen.note(f"These are the top {len(shown):,} of {len(counts):,} groups: use --all.")
+
+
+def _counts(session: Session, grouping: Grouping, buckets: Buckets | None) -> list[Count]:
+    fields, since_ms, until_ms = grouping.fields, grouping.since_ms, grouping.until_ms
+    if buckets is None:
+        found = session.counts(by=fields, since=since_ms, until=until_ms)
+        return in_buckets(((None, group.values, group.count) for group in found), None)
+
+    def count(period: Period) -> list[SearchCount]:
+        session.report_failures()  # The next search replaces the failures of the previous one.
+        return session.counts(
+            by=fields,
+            every=buckets.interval_ms,
+            origin=period.origin_ms,
+            since=period.since_ms,
+            until=period.until_ms,
+        )
+
+    return in_buckets(local_counts(count, buckets, since_ms, until_ms), buckets)
 
 
 def _bucket_numbers(

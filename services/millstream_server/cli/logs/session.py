@@ -59,11 +59,9 @@ class Session:
 
     def counts(self, **options: Any) -> list[SearchCount]:
         """Return the result of ``millstream.search_counts`` with these options."""
-        counts = millstream.search_counts(
+        return millstream.search_counts(
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
         )
-        self.hits = sum(one.count for one in counts)
-        return counts
 
     def can_read(self, pattern: str) -> bool:
         """Return True unless the cluster reports that the pattern selects no topic."""

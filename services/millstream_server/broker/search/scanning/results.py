@@ -78,10 +78,10 @@ class Counts:
     def add(
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:
-        """Count a record that matches."""
+        """Count a record that matches, under the timestamp to which a time range applies."""
         bucket_ms = None
         if self._interval_ms:
-            bucket_ms = max(-(1 << 63), time_ms - (time_ms - self._origin_ms) % self._interval_ms)
+            bucket_ms = max(-(1 << 63), sort_ms - (sort_ms - self._origin_ms) % self._interval_ms)
         values = () if line is None else tuple([_group(field, line) for field in self._fields])
         self._counts[bucket_ms, values] += 1
         self.is_full = len(self._counts) >= self._groups_max

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from math import gcd
 
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
@@ -42,37 +41,34 @@ def _offset_ms(timestamp_ms: int) -> int:
 
 @dataclass(frozen=True)
 class Buckets:
-    """Numbered time buckets that are aligned to the local clock.
-
-    Brokers count in buckets of a fixed length, but a local day has 23 or 25 hours when daylight
-    saving time begins or ends. Brokers then count in shorter steps, which are added up here.
-    """
+    """Numbered time buckets that are aligned to the local clock."""
 
     interval_ms: int
-    # The buckets in which brokers count.
-    step_ms: int
+    # A bucket is shorter or longer if the clock changes during it, such as a day of 23 hours.
+    follows_clock: bool
+    # Buckets of a fixed length that begin here match the clock at the end of the time range.
     origin_ms: int
 
     @classmethod
     def covering(cls, interval_ms: int, since_ms: int | None, until_ms: int) -> "Buckets":
         """Return the buckets for a time range."""
         offset_ms = _offset_ms(until_ms)
-        step_ms = interval_ms
-        if interval_ms % HOUR_MS == 0:
+        follows_clock = interval_ms % HOUR_MS == 0
+        if interval_ms == HOUR_MS:  # An hour that the clock repeats gets two buckets.
             start_ms = until_ms - _YEAR_MS if since_ms is None else since_ms
             samples = range(max(start_ms, until_ms - _YEAR_MS), until_ms, _WEEK_MS)
-            step_ms = gcd(interval_ms, *(_offset_ms(one) - offset_ms for one in samples))
-        return cls(interval_ms, step_ms, _MONDAY_MS - offset_ms)
+            follows_clock = any((_offset_ms(time_ms) - offset_ms) % HOUR_MS for time_ms in samples)
+        return cls(interval_ms, follows_clock, _MONDAY_MS - offset_ms)
 
     def number_of(self, timestamp_ms: int) -> int:
         """Return the number of the bucket that contains a time."""
-        if self.step_ms == self.interval_ms:
+        if not self.follows_clock:
             return (timestamp_ms - self.origin_ms) // self.interval_ms
         return (timestamp_ms + _offset_ms(timestamp_ms) - _MONDAY_MS) // self.interval_ms
 
     def start_of(self, number: int) -> int:
         """Return the time at which a bucket begins."""
-        if self.step_ms == self.interval_ms:
+        if not self.follows_clock:
             return self.origin_ms + number * self.interval_ms
         # The clock may change near the start, so try the offsets before and after it.
         clock_ms = _MONDAY_MS + number * self.interval_ms

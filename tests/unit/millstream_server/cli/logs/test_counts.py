@@ -1,9 +1,13 @@
 """Time buckets in local time, and the charts of counts."""
 
+import time
+from collections import Counter
 from datetime import datetime
 
 import pytest
 
+from millstream import SearchCount
+from millstream_server.cli.logs.local_counts import local_counts
 from millstream_server.cli.logs.rendering.counts import (
     Count,
     chart_by_value,
@@ -23,10 +27,26 @@ def text_of(rows):
     return [painted(row, False) for row in rows]
 
 
+class Broker:
+    """Counts timestamps in buckets of a fixed length, and notes the size of each result."""
+
+    def __init__(self, interval_ms, times_ms, values=()):
+        self._interval_ms, self._times_ms, self._values = interval_ms, times_ms, values
+        self.groups = []
+
+    def count(self, period):
+        starts_ms = Counter(
+            time_ms - (time_ms - period.origin_ms) % self._interval_ms
+            for time_ms in self._times_ms
+            if period.since_ms is None or period.since_ms <= time_ms < period.until_ms
+        )
+        self.groups.append(len(starts_ms))
+        return [SearchCount(self._values, *group) for group in sorted(starts_ms.items())]
+
+
 def counted(buckets, times_ms, values=()):
-    """Count as a broker does, and add up its steps."""
-    steps = (at - (at - buckets.origin_ms) % buckets.step_ms for at in times_ms)
-    return in_buckets(((start_ms, values, 1) for start_ms in steps), buckets)
+    broker = Broker(buckets.interval_ms, times_ms, values)
+    return in_buckets(local_counts(broker.count, buckets, None, None), buckets)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +63,38 @@ def test_days_begin_at_local_midnight_even_when_the_clocks_change(day, after, ho
     counts = counted(buckets, range(since_ms, until_ms, HOUR_MS))
     assert [one.hits for one in counts] == [24, hours, 24]
     assert [buckets.start_of(one.bucket) for one in counts] == [since_ms, ms(day), ms(after)]
-    assert buckets.step_ms == (DAY_MS if hours == 24 else HOUR_MS)
+
+
+@pytest.mark.parametrize(("days", "searches"), [(30, 1), (90, 2), (365, 2), (730, 3)])
+def test_daily_counts_need_a_group_per_day_and_another_search_per_summer(days, searches):
+    end_ms = ms("2026-12-28")
+    broker = Broker(DAY_MS, range(end_ms - days * DAY_MS, end_ms, HOUR_MS))
+    list(local_counts(broker.count, Buckets.covering(DAY_MS, None, end_ms), None, None))
+    assert (len(broker.groups), max(broker.groups)) == (searches, days)
+
+
+@pytest.mark.parametrize("hours", [1, 2, 5, 24, 168])
+@pytest.mark.parametrize(
+    "zone",
+    [
+        "CET-1CEST,M3.5.0,M10.5.0/3",
+        "CST5CDT,M3.5.0/0,M10.5.0/1",  # The clock changes at midnight.
+        "LHST-10:30LHDT-11,M10.5.0,M3.5.0",  # The clock changes by half an hour.
+    ],
+)
+def test_the_first_and_last_millisecond_count_towards_their_local_bucket(zone, hours):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", zone)
+        time.tzset()
+        times_ms = [
+            ms(day) + step * HOUR_MS // 2 - before_ms
+            for day in ("2024-03-29", "2025-10-24", "2026-03-27", "2026-07-01", "2026-10-23")
+            for step in range(5 * 48)
+            for before_ms in (1, 0)
+        ]
+        buckets = Buckets.covering(hours * HOUR_MS, None, times_ms[-1])
+        found = {count.bucket: count.hits for count in counted(buckets, times_ms)}
+        assert found == Counter(map(buckets.number_of, times_ms))
 
 
 def test_a_week_begins_on_monday():

@@ -351,3 +351,25 @@ def test_a_full_disk_or_an_unquoted_comparison_is_an_error(address, tmp_path, na
     (line,) = search.communicate()[1].splitlines()
     assert search.returncode == 2
     assert message in line
+
+
+def test_daily_counts_follow_the_clock_in_summer_and_in_winter(address, piped):
+    midnight_ms = 1_774_652_400_000  # 2026-03-28 00:00 CET
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("hourly", partitions=1)])
+    with Producer(bootstrap_servers=address) as producer:
+        for hour in range(71):
+            producer.send("hourly", "tick", timestamp_ms=midnight_ms + hour * 3_600_000)
+    code, out, _ = piped("hourly", "--every", "1d")
+    assert (code, [json.loads(line)["count"] for line in out.splitlines()]) == (0, [24, 23, 24])
+
+
+def test_a_deeply_nested_line_is_found_and_printed_in_every_format(address, piped):
+    line = '{"level":"error","message":"deep","x":' + '{"a":' * 20_000 + "1" + "}" * 20_001
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("nested", partitions=1)])
+    with Producer(bootstrap_servers=address) as producer:
+        producer.send("nested", line)
+    for form in ("jsonl", "text", "wide", "parquet"):
+        code, out, err = piped("nested", "level=error", "--format", form)
+        assert (code, b"deep" in out, err) == (0, True, "")
