@@ -1,8 +1,9 @@
 """``make bench-search``: measures searches on one node, and says which targets they meet.
 
 Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median), SECONDS (the time
-per producer latency). The run needs grep, jq and temporary disk space of 2.3 times MEGABYTES. It
-fails if a search returns the wrong number of hits, but not if it misses a target.
+per producer latency), ONLY (``speed`` or ``scaling``). The run needs grep, jq and temporary disk
+space of 2.3 times MEGABYTES, plus 300 MB. It fails if a search returns the wrong number of hits,
+but not if it misses a target.
 """
 
 import asyncio
@@ -26,8 +27,9 @@ from tools.benchmarks.search.latency import IDLE, producer_latencies_s
 from tools.benchmarks.search.lines import FIELD_FILTER, FIELD_QUERY, RARE_LITERAL, Lines
 from tools.benchmarks.search.loading import copied_to, send, send_as_kafka
 from tools.benchmarks.search.report import Report, WrongHitsError
+from tools.benchmarks.search.scaling import measure_scaling
 from tools.embedded_node import EmbeddedNode
-from tools.figures import integer, print_result, progress
+from tools.figures import integer, print_result, progress, selection
 
 _MEGABYTES_MIN = 50
 _PARTITIONS = 3
@@ -174,6 +176,7 @@ def main() -> None:
     repeat = integer("REPEAT", 3)
     if megabytes < _MEGABYTES_MIN or seconds < 1 or repeat < 1:
         sys.exit(f"MEGABYTES must be at least {_MEGABYTES_MIN}, and SECONDS and REPEAT at least 1")
+    parts = selection("ONLY", ("speed", "scaling"))
     if missing := [name for name in ("bash", "grep", "jq") if not shutil.which(name)]:
         sys.exit(f"this benchmark needs {' and '.join(missing)}")
     # SIGTERM also stops the node and removes its gigabytes of data.
@@ -184,13 +187,16 @@ def main() -> None:
         try:
             node.start()
             bench = Bench(node, megabytes, report)
-            bench.load()
-            bench.newest_errors()
-            bench.rare_literal()
-            bench.field_query()
-            bench.last_five_minutes()
-            bench.producers(seconds)
-            bench.batch_formats()
+            if "speed" in parts:
+                bench.load()
+                bench.newest_errors()
+                bench.rare_literal()
+                bench.field_query()
+                bench.last_five_minutes()
+                bench.producers(seconds)
+                bench.batch_formats()
+            if "scaling" in parts:
+                measure_scaling(node, Lines(round(time.time()) * 1000), report)
         except WrongHitsError as error:
             sys.exit(str(error))
         finally:

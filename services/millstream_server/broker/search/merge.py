@@ -6,12 +6,15 @@ have not been scanned. The time index provides upper bounds, so a search for the
 little. It provides no lower bounds, so a search for the oldest hits first visits every span of its
 time range.
 
-If the waiting hits exceed their memory limit, the last ones are dropped. Their span then has an
-exact bound, and is scanned again when its turn comes.
+Partitions that were written at the same time all have hits waiting, so each scan asks only for its
+partition's share of the memory. If the waiting hits still exceed the limit, those that sort last
+are dropped, and scanned again when they are needed.
 """
 
 import heapq
 import math
+from array import array
+from collections import Counter
 from collections.abc import Sequence
 from itertools import count
 from typing import NamedTuple
@@ -22,6 +25,14 @@ from millstream_server.broker.search.position import PartitionRange
 
 # Timestamp, index of the range and offset. All are negated if the newest hits come first.
 _Rank = tuple[float, int, int]
+# The memory that a waiting hit needs in addition to its encoded size.
+_HIT_OVERHEAD_BYTES = 64
+# This limit for the hits of one scan keeps each step of the event loop short.
+_SHARE_BYTES_MAX = 256 * 1024
+# The shares of the ranges add up to this part of the memory, and scanning ahead stops at it.
+_PLANNED_PART = 3 / 4
+# Dropping visits every run, so it frees more memory than one scan needs.
+_KEPT_PART = 31 / 32
 
 
 class Span(NamedTuple):
@@ -32,20 +43,64 @@ class Span(NamedTuple):
     start_offset: int
     end_offset: int
     size_bytes: int
+    #: A scan should not stop at fewer hits, even if the search needs fewer. This number doubles
+    #: with each scan, because the next hit by time can be at the far end of the span.
+    hits_min: int = 0
+
+
+class Page:
+    """The hits for one response. It exceeds its size only if it has a single hit."""
+
+    def __init__(self, hits_max: int, bytes_max: int) -> None:
+        self.hits: list[search_pb.SearchHit] = []
+        self.is_full = False
+        self._hits_max = hits_max
+        self._bytes_left = bytes_max
+
+    def add(self, encoded_hit: bytes) -> bool:
+        """Add a hit, or return False if it does not fit."""
+        if self.is_full or (self.hits and len(encoded_hit) > self._bytes_left):
+            self.is_full = True
+            return False
+        self.hits.append(search_pb.SearchHit.FromString(encoded_hit))
+        self._bytes_left -= len(encoded_hit)
+        self.is_full = len(self.hits) >= self._hits_max
+        return True
 
 
 class _Run:
-    """The hits of one scan that have not been returned yet."""
+    """The sorted hits of one scan that have not been returned yet."""
 
-    __slots__ = ("hits", "next", "offsets", "searched_bytes", "size_bytes", "times_ms")
+    __slots__ = ("dropped", "hits", "index", "offsets", "stored_bytes_per_hit", "times_ms")
 
-    def __init__(self, response: pb.SearchSpanResponse) -> None:
-        self.hits = response.hits
-        self.times_ms = response.hit_times_ms
-        self.offsets = [hit.record.offset for hit in response.hits]
-        self.next = 0
-        self.size_bytes = response.ByteSize()
-        self.searched_bytes = response.searched_bytes
+    def __init__(self, index: int, response: pb.SearchSpanResponse) -> None:
+        self.index = index
+        # The next hit is the last of each list. A parsed hit would keep its response in memory.
+        hits = response.hits[::-1]
+        self.hits = [hit.SerializeToString() for hit in hits]
+        self.times_ms = array("q", response.hit_times_ms[::-1])
+        self.offsets = array("q", [hit.record.offset for hit in hits])
+        self.stored_bytes_per_hit = response.searched_bytes // len(hits)
+        #: The span of the hits that were dropped. They sort after the others.
+        self.dropped: Span | None = None
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(map(len, self.hits)) + _HIT_OVERHEAD_BYTES * len(self.hits)
+
+    def rank(self, position: int, sign: int) -> _Rank:
+        return sign * self.times_ms[position], sign * self.index, sign * self.offsets[position]
+
+    def drop(self, count: int, sign: int) -> None:
+        """Drop the hits that sort last."""
+        rank, offsets = self.rank(count - 1, sign), self.offsets[:count]
+        self.hits, self.offsets = self.hits[count:], self.offsets[count:]
+        self.times_ms = self.times_ms[count:]
+        if (earlier := self.dropped) is not None:
+            offsets.extend((earlier.start_offset, earlier.end_offset - 1))
+            count += earlier.hits_min
+        size_bytes = count * self.stored_bytes_per_hit
+        self.dropped = Span(rank, min(offsets), max(offsets) + 1, size_bytes, count)
 
 
 class Merge:
@@ -59,12 +114,16 @@ class Merge:
         self._sign = -1 if newest_first else 1
         self._memory_bytes = memory_bytes
         self._waiting: list[Span] = []
-        self._scanning: set[Span] = set()
+        # The spans that are being scanned, with the memory that their hits may need.
+        self._scanning: dict[Span, int] = {}
         self._runs: list[tuple[_Rank, int, _Run]] = []
         self._run_numbers = count()
         self._held_bytes = 0
         # The number of spans and runs of each range. A range that failed has no entry.
         self._open = dict.fromkeys(range(len(ranges)), 0)
+        # Shares in proportion to the square roots of the sizes need the fewest scans in total.
+        self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
+        self._open_weight = sum(self._weights)
         self.searched_bytes = 0
         self.remaining_bytes = 0
         for index, one in enumerate(ranges):
@@ -80,11 +139,6 @@ class Merge:
         return not (self._waiting or self._scanning or self._runs)
 
     @property
-    def has_hits(self) -> bool:
-        """True if ``take`` would return a hit."""
-        return bool(self._runs) and self._runs[0][0] < self._barrier()
-
-    @property
     def reached_ms(self) -> int | None:
         """The timestamp before which all hits have been returned, if that is known."""
         first = min([self._barrier(), *(rank for rank, _, _ in self._runs[:1])])[0]
@@ -94,16 +148,24 @@ class Merge:
         """Return the range that a span belongs to."""
         return self._ranges[abs(span.rank[1])]
 
+    def share_bytes(self, span: Span) -> int:
+        """Return the size of the hits at which the scan of a span should stop."""
+        weight = self._weights[abs(span.rank[1])]
+        share = weight / max(weight, self._open_weight)
+        return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
+
     def next_span(self) -> Span | None:
         """Return a span to scan now, if any. Pass it to ``scanned`` or ``failed`` later."""
         if not self._waiting:
             return None
-        first = self._waiting[0].rank
+        span = self._waiting[0]
+        share_bytes = self.share_bytes(span)
+        planned_bytes = self._held_bytes + sum(self._scanning.values()) + share_bytes
         # While memory is short, scan only the spans that hold back the hits.
-        if self._held_bytes > self._memory_bytes // 2 and first > self._runs[0][0]:
+        if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(span):
             return None
-        span = heapq.heappop(self._waiting)
-        self._scanning.add(span)
+        heapq.heappop(self._waiting)
+        self._scanning[span] = share_bytes
         return span
 
     def scanned(self, span: Span, response: pb.SearchSpanResponse) -> None:
@@ -112,50 +174,50 @@ class Merge:
         if index not in self._open:
             return
         self.searched_bytes += response.searched_bytes
+        hits_min = max(span.hits_min, 2 * len(response.hits))
         for rest in response.remaining:
             first = span.rank[0]
             if rest.HasField("bound_ms"):
                 first = max(first, self._sign * rest.bound_ms)
-            self._add(index, first, rest.start_offset, rest.end_offset, rest.size_bytes)
+            self._add(index, first, rest.start_offset, rest.end_offset, rest.size_bytes, hits_min)
         if response.hits:
-            run = _Run(response)
-            heapq.heappush(self._runs, (self._rank(index, run), next(self._run_numbers), run))
+            run = _Run(index, response)
+            heapq.heappush(self._runs, (run.rank(-1, self._sign), next(self._run_numbers), run))
             self._open[index] += 1
             self._held_bytes += run.size_bytes
-        while self._held_bytes > self._memory_bytes and len(self._runs) > 1:
-            self._drop_last_run()
+        if self._held_bytes > self._memory_bytes:
+            self._drop_last_hits()
         self._close(index)
 
     def failed(self, span: Span) -> None:
         """Give up the range of a span that cannot be scanned. Its position stays where it is, so a
         later search can continue it."""
         index = self._end_scan(span)
-        self._open.pop(index, None)
+        if self._open.pop(index, None) is None:
+            return
+        self._open_weight -= self._weights[index]
         self.remaining_bytes -= sum(
             one.size_bytes for one in self._waiting if abs(one.rank[1]) == index
         )
         self._waiting = sorted(one for one in self._waiting if abs(one.rank[1]) != index)
-        self._runs = sorted(one for one in self._runs if abs(one[0][1]) != index)
-        self._held_bytes = sum(run.size_bytes for _, _, run in self._runs)
+        self._held_bytes -= sum(run.size_bytes for _, _, run in self._runs if run.index == index)
+        self._runs = sorted(entry for entry in self._runs if entry[2].index != index)
 
-    def take(self, hits_max: int, bytes_max: int) -> list[search_pb.SearchHit]:
-        """Return the next hits whose order is certain."""
-        hits: list[search_pb.SearchHit] = []
+    def take(self, page: Page) -> None:
+        """Move the next hits whose order is certain to a page, until that is full."""
         runs, barrier = self._runs, self._barrier()
-        while runs and runs[0][0] < barrier and len(hits) < hits_max and bytes_max > 0:
-            rank, number, run = runs[0]
-            index, hit = abs(rank[1]), run.hits[run.next]
-            hits.append(hit)
-            bytes_max -= hit.ByteSize()
-            self._ranges[index].after = run.times_ms[run.next], run.offsets[run.next]
-            run.next += 1
-            if run.next < len(run.offsets):
-                heapq.heapreplace(runs, (self._rank(index, run), number, run))
+        while runs and runs[0][0] < barrier:
+            _, number, run = runs[0]
+            if not page.add(run.hits[-1]):
+                return
+            self._held_bytes -= len(run.hits.pop()) + _HIT_OVERHEAD_BYTES
+            self._ranges[run.index].after = run.times_ms.pop(), run.offsets.pop()
+            if run.hits:
+                heapq.heapreplace(runs, (run.rank(-1, self._sign), number, run))
             else:
                 heapq.heappop(runs)
-                self._held_bytes -= run.size_bytes
-                self._close(index)
-        return hits
+                self._end_run(run)
+                barrier = self._barrier()
 
     def note_progress(self) -> None:
         """Advance every range to ``reached_ms``, so that a cursor skips what has been searched."""
@@ -164,18 +226,22 @@ class Merge:
                 if count_open:
                     self._ranges[index].skip_to(reached_ms, newest_first=self._sign < 0)
 
-    def _rank(self, index: int, run: _Run) -> _Rank:
-        sign = self._sign
-        return sign * run.times_ms[run.next], sign * index, sign * run.offsets[run.next]
+    def _is_ahead(self, span: Span) -> bool:
+        """True if other hits may be returned before this span is needed."""
+        if self._runs and self._runs[0][0] < span.rank:
+            return True
+        return any(other.rank[0] < span.rank[0] for other in self._scanning)
 
     def _barrier(self) -> _Rank:
         """Return the lowest rank that a hit of an unscanned span can have."""
         spans = [*self._waiting[:1], *self._scanning]
         return min((span.rank for span in spans), default=(math.inf, 0, 0))
 
-    def _add(self, index: int, first: float, start: int, end: int, size_bytes: int) -> None:
+    def _add(
+        self, index: int, first: float, start: int, end: int, size_bytes: int, hits_min: int = 0
+    ) -> None:
         offset = start if self._sign > 0 else 1 - end
-        self._push(Span((first, self._sign * index, offset), start, end, size_bytes))
+        self._push(Span((first, self._sign * index, offset), start, end, size_bytes, hits_min))
         self._open[index] += 1
 
     def _push(self, span: Span) -> None:
@@ -183,19 +249,43 @@ class Merge:
         self.remaining_bytes += span.size_bytes
 
     def _end_scan(self, span: Span) -> int:
-        self._scanning.remove(span)
+        del self._scanning[span]
         self.remaining_bytes -= span.size_bytes
         return abs(span.rank[1])
 
-    def _drop_last_run(self) -> None:
-        self._runs.sort()
-        rank, _, run = self._runs.pop()
-        self._held_bytes -= run.size_bytes
-        self.searched_bytes -= run.searched_bytes
-        offsets = run.offsets[run.next :]
-        self._push(Span(rank, min(offsets), max(offsets) + 1, run.searched_bytes))
+    def _drop_last_hits(self) -> None:
+        """Free memory. The first hit always stays, so that the search makes progress."""
+        reverse = -self._sign
+        lasts = [(run.rank(0, reverse), number, run) for _, number, run in self._runs]
+        heapq.heapify(lasts)
+        counts: Counter[_Run] = Counter()
+        while self._held_bytes > self._memory_bytes * _KEPT_PART:
+            _, number, run = heapq.heappop(lasts)
+            position = counts[run]
+            if position + 1 < len(run.hits):
+                heapq.heappush(lasts, (run.rank(position + 1, reverse), number, run))
+            elif not lasts:
+                break
+            self._held_bytes -= len(run.hits[position]) + _HIT_OVERHEAD_BYTES
+            counts[run] += 1
+        for run, dropped_count in counts.items():
+            run.drop(dropped_count, self._sign)
+            if not run.hits:
+                self._end_run(run)
+        self._runs = [entry for entry in self._runs if entry[2].hits]
+        heapq.heapify(self._runs)
+
+    def _end_run(self, run: _Run) -> None:
+        """Queue the dropped hits of a run that holds no more hits. Their offsets can surround the
+        run's other hits, which a scan skips only once they have been returned."""
+        if run.dropped is None:
+            self._close(run.index)
+        else:
+            self.searched_bytes -= run.dropped.size_bytes
+            self._push(run.dropped)
 
     def _close(self, index: int) -> None:
         self._open[index] -= 1
         if not self._open[index]:
+            self._open_weight -= self._weights[index]
             self._ranges[index].finish()

@@ -16,7 +16,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.search.leaders import Leaders
-from millstream_server.broker.search.merge import Merge, Span
+from millstream_server.broker.search.memory import MergeMemory, size_factor
+from millstream_server.broker.search.merge import Merge, Page, Span
 from millstream_server.broker.search.position import PartitionRange, Position
 from millstream_server.broker.search.query.habits import Hint
 from millstream_server.broker.search.scope import Scope
@@ -27,13 +28,13 @@ _Responses = AsyncGenerator[search_pb.SearchResponse, None]
 # The limits for the hits of one scan and of one response. They keep each step of the event loop
 # short.
 _HITS_MAX = 1000
-_HIT_BYTES_MAX = 256 * 1024
+_PAGE_BYTES_MAX = 256 * 1024
 _SCANS_PER_LEADER = 4
 _SCANS_MAX = 32
 _PROGRESS_MS = 200
 # Every response has a cursor with all partitions. Hits are therefore gathered for one millisecond
 # per this many partitions, and for at most _PROGRESS_MS, instead of being sent one by one.
-_PARTITIONS_PER_GATHER_MS = 20
+_PARTITIONS_PER_GATHER_MS = 10
 # The pause between rounds. It grows with the partitions, since each round asks about all of them.
 _PAUSE_S = 0.1
 _PAUSE_PER_PARTITION_S = 0.0005
@@ -49,6 +50,7 @@ class Search:
         self,
         context: BrokerContext,
         leaders: Leaders,
+        memory: MergeMemory,
         request: search_pb.SearchRequest,
         scope: Scope,
         position: Position,
@@ -57,6 +59,7 @@ class Search:
         self._context = context
         self._now_ms = context.clock.monotonic_ms
         self._leaders = leaders
+        self._memory = memory
         self._request = request
         self._scope = scope
         self._position = position
@@ -65,7 +68,7 @@ class Search:
         self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
-        self._merge = self._merge_of([])
+        self._merge = Merge([], newest_first=False, memory_bytes=0)
         self._earlier_bytes = 0
         self._responded_ms = self._now_ms()
 
@@ -137,44 +140,49 @@ class Search:
         self._in_stored = stored
         ranges = [one for one in ranges if one.failure is None and not one.is_done]
         self._earlier_bytes += self._merge.searched_bytes
-        merge = self._merge = self._merge_of(ranges)
         scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
+        with self._memory.granted(len(ranges)) as memory_bytes:
+            self._merge = Merge(ranges, newest_first=self._is_backwards, memory_bytes=memory_bytes)
+            async with aclosing(self._run_merge(scans_max)) as responses:
+                async for response in responses:
+                    yield response
+
+    async def _run_merge(self, scans_max: int) -> _Responses:
+        merge = self._merge
         scans: dict[asyncio.Task[pb.SearchSpanResponse], Span] = {}
         if not self._position.following:
             yield self._response()
         gather_ms = min(_PROGRESS_MS, len(self._position.ranges) // _PARTITIONS_PER_GATHER_MS)
-        take_at_ms = self._now_ms() + gather_ms
+        quiet_ms = _HEARTBEAT_MS if self._position.following else _PROGRESS_MS
+        page = self._new_page()
         try:
             while self._hits_left and not merge.is_done:
-                may_take = not scans or self._now_ms() >= take_at_ms
-                for scan in [one for one in scans if one.done()]:
+                for scan in [scan for scan in scans if scan.done()]:
                     self._take_result(scans.pop(scan), scan)
-                hits_max = min(self._hits_left, _HITS_MAX) if may_take else 0
-                hits = merge.take(hits_max, _HIT_BYTES_MAX)
-                self._hits_left -= len(hits)
-                while self._hits_left and len(scans) < scans_max and (span := merge.next_span()):
+                merge.take(page)
+                needs_hits = len(page.hits) < self._hits_left
+                while needs_hits and len(scans) < scans_max and (span := merge.next_span()):
                     scans[start_subtask(self._scan(span))] = span
-                if hits:
-                    if not merge.has_hits:  # Otherwise the response was full, and the rest follows.
-                        take_at_ms = self._now_ms() + gather_ms
-                    yield self._response(hits=hits)
+                due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)
+                wait_ms = due_ms - self._now_ms()
+                if page.is_full or wait_ms <= 0 or (page.hits and merge.is_done):
+                    self._hits_left -= len(page.hits)
+                    yield self._response(hits=page.hits)
+                    page = self._new_page()
                     await asyncio.sleep(0)
                 elif scans:
-                    wait_ms = take_at_ms - self._now_ms() if merge.has_hits else _PROGRESS_MS
                     await asyncio.wait(
-                        scans, timeout=max(0, wait_ms) / 1000, return_when=asyncio.FIRST_COMPLETED
+                        scans, timeout=wait_ms / 1000, return_when=asyncio.FIRST_COMPLETED
                     )
-                    interval_ms = _HEARTBEAT_MS if self._position.following else _PROGRESS_MS
-                    if self._now_ms() - self._responded_ms >= interval_ms:
-                        yield self._response()
         finally:
             for scan in scans:
                 scan.cancel()
             await asyncio.gather(*scans, return_exceptions=True)
 
-    def _merge_of(self, ranges: Sequence[PartitionRange]) -> Merge:
-        memory_bytes = self._context.config.search_memory_bytes
-        return Merge(ranges, newest_first=self._is_backwards, memory_bytes=memory_bytes)
+    def _new_page(self) -> Page:
+        # A larger cursor is spread over more hits.
+        factor = size_factor(len(self._position.ranges))
+        return Page(min(self._hits_left, factor * _HITS_MAX), factor * _PAGE_BYTES_MAX)
 
     @property
     def _is_backwards(self) -> bool:
@@ -192,8 +200,8 @@ class Search:
             since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
-            hits_max=min(self._hits_left, _HITS_MAX),
-            bytes_max=_HIT_BYTES_MAX,
+            hits_max=min(max(self._hits_left, span.hits_min), _HITS_MAX),
+            bytes_max=self._merge.share_bytes(span),
             text=asked.text,
             highlight=asked.highlight,
             count=asked.count if asked.HasField("count") else None,
@@ -236,7 +244,6 @@ class Search:
         counts: Sequence[search_pb.SearchCount] = (),
     ) -> search_pb.SearchResponse:
         merge, position = self._merge, self._position
-        self._responded_ms = self._now_ms()
         is_counting = self._request.HasField("count")
         if not (is_counting or position.following):
             merge.note_progress()
@@ -256,6 +263,7 @@ class Search:
             transaction_hints=_transaction_hints(position.ranges),
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
+        self._responded_ms = self._now_ms()
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
 
 

@@ -11,6 +11,7 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.search.leaders import Leaders
+from millstream_server.broker.search.memory import MergeMemory
 from millstream_server.broker.search.partition_search import PartitionSearch
 from millstream_server.broker.search.position import Position
 from millstream_server.broker.search.request import check_query, starting_position
@@ -36,6 +37,7 @@ class Searching:
         self._peers = peers
         self._workers = Workers(self._context.config.search_workers)
         self.partitions = PartitionSearch(replicas, self._workers)
+        self._memory = MergeMemory(self._context.config.search_memory_bytes)
         self._running = 0
 
     async def search(
@@ -56,7 +58,7 @@ class Searching:
             position = starting_position(request, context.clock.wall_ms())
             await self._select_topics(request, scope, position, caller)
             leaders = Leaders(context, self._routing, self._peers, self.partitions, caller)
-            search = Search(context, leaders, request, scope, position, hints)
+            search = Search(context, leaders, self._memory, request, scope, position, hints)
             async with contextlib.aclosing(search.responses()) as responses:
                 async for response in responses:
                     yield response

@@ -80,15 +80,26 @@ def walk(data: bytes, position: int, count: int) -> tuple[int, int]:
     return last, longest
 
 
-def record_ends(data: bytes, count: int) -> list[int]:
-    """Return the position after each record. Raises CorruptRecordsError if ``walk`` does."""
+def ends_and_times(data: bytes, count: int) -> tuple[list[int], list[int]]:
+    """Return the position after each record, and its timestamp delta, which is zero if it is
+    malformed. Raises CorruptRecordsError if ``walk`` does."""
     walk(data, 0, count)
-    ends, position = [], 0
+    ends, times, end = [], [], 0
     for _ in range(count):
-        length, start = _number(data, position)
-        position = start + length
-        ends.append(position)
-    return ends
+        if (low := data[end]) < 0x80:
+            at, end = end + 2, end + _STEPS[low]
+        elif (high := data[end + 1]) < 0x80:
+            at, end = end + 3, end + _STEPS[low] + high * 64
+        else:
+            length, start = _number(data, end)
+            at, end = start + 1, start + length
+        ends.append(end)
+        try:
+            time = _SIGNED[low] if (low := data[at]) < 0x80 else _number(data, at)[0]
+        except (IndexError, CorruptRecordsError):
+            time = 0
+        times.append(time if abs(time) <= _TIME_DELTA_MS_MAX else 0)
+    return ends, times
 
 
 def read_record(

@@ -1,39 +1,53 @@
-"""Decodes only those records of a batch in which a needle was found.
+"""Decodes only those records of a batch that lie in a span, and in which a needle was found.
 
-The functions raise the errors of ``millstream.record``, which are ValueErrors.
+The methods raise the errors of ``millstream.record``, which are ValueErrors.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from typing import Protocol
 
 from millstream.record import BatchHeader, Columns
 from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.broker.otlp.wire import delimited_tag, fields
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.kafka_records import Fields
-from millstream_server.storage.batches.payloads import columns_of
+from millstream_server.storage.batches.payloads import columns_of, times_of
 
 # A batch with at most this many records is decoded faster than its columns are located.
 _FEW = 3
+# A scan may stop at any record, so Kafka's records are decoded in groups of this many.
+_DECODED_TOGETHER = 64
 _ABSENT = range(0)
 
 
-def candidates(
-    payload: memoryview, header: BatchHeader, positions: Sequence[int] | None, *, backwards: bool
-) -> Iterator[Fields]:
-    """Yield the records that cover these positions of an uncompressed payload, and possibly others.
-    Without positions, yield all records."""
-    count = header.record_count
-    if positions is not None and count > _FEW:
-        try:
-            records = (_KafkaRecords if header.is_kafka else _Columnar)(payload, count)
-        except _UnusualLayoutError:
-            pass
-        else:
-            return map(records.at, sorted(records.covering(positions), reverse=backwards))
-    columns = columns_of(bytes(payload), header)
-    return (_fields(columns, one) for one in range(count)[:: -1 if backwards else 1])
+def batch_records(payload: memoryview, header: BatchHeader) -> "BatchRecords":
+    """Return the records of an uncompressed payload."""
+    return (_KafkaRecords if header.is_kafka else _ColumnarRecords)(payload, header)
+
+
+class BatchRecords(Protocol):
+    """The records of one batch."""
+
+    def candidates(
+        self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
+    ) -> Iterator[Fields]:
+        """Yield the records at these offsets that cover these positions of the payload, and
+        possibly others at these offsets. Without positions, yield all records at the offsets."""
+
+    def time_deltas_ms(self, offsets: range) -> Sequence[int]:
+        """Return the timestamp deltas of the records at these offsets."""
+
+
+def _indexes(header: BatchHeader, offset_deltas: Sequence[int] | None, offsets: range) -> range:
+    """Return the indexes of the records at some offsets."""
+    deltas, base = offset_deltas or range(header.record_count), header.base_offset
+    if offsets.start <= base and header.next_offset <= offsets.stop:
+        return range(len(deltas))
+    return range(
+        bisect_left(deltas, offsets.start - base), bisect_left(deltas, offsets.stop - base)
+    )
 
 
 def _fields(columns: Columns, index: int) -> Fields:
@@ -48,18 +62,64 @@ def _fields(columns: Columns, index: int) -> Fields:
 
 
 class _KafkaRecords:
-    def __init__(self, payload: memoryview, count: int) -> None:
+    def __init__(self, payload: memoryview, header: BatchHeader) -> None:
         self._payload = bytes(payload)
-        self._ends = kafka_records.record_ends(self._payload, count)
+        self._header = header
+        self._ends, self._times = kafka_records.ends_and_times(self._payload, header.record_count)
 
-    def covering(self, positions: Sequence[int]) -> set[int]:
-        return {bisect_right(self._ends, position) for position in positions}
+    def candidates(
+        self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
+    ) -> Iterator[Fields]:
+        ends, direction = self._ends, -1 if backwards else 1
+        indexes = _indexes(self._header, None, offsets)
+        firsts: Sequence[int]
+        if positions is None:
+            firsts, length = indexes[::_DECODED_TOGETHER], _DECODED_TOGETHER
+        else:
+            covering = {bisect_right(ends, position) for position in positions}
+            firsts, length = sorted(index for index in covering if index in indexes), 1
+        for first in firsts[::direction]:
+            group = range(first, min(first + length, indexes.stop))
+            data = self._payload[ends[first - 1] if first else 0 : ends[group[-1]]]
+            columns = kafka_records.decode(data, len(group), "replace")
+            for index in group[::direction]:
+                _, _, key, value, headers = _fields(columns, index - first)
+                yield self._times[index], index, key, value, headers
 
-    def at(self, index: int) -> Fields:
-        record = self._payload[self._ends[index - 1] if index else 0 : self._ends[index]]
-        columns = kafka_records.decode(record, 1, "replace")
-        time_delta_ms, _, key, value, headers = _fields(columns, 0)
-        return time_delta_ms, index, key, value, headers
+    def time_deltas_ms(self, offsets: range) -> Sequence[int]:
+        indexes = _indexes(self._header, None, offsets)
+        return self._times[indexes.start : indexes.stop]
+
+
+class _ColumnarRecords:
+    def __init__(self, payload: memoryview, header: BatchHeader) -> None:
+        self._payload = payload
+        self._header = header
+
+    def candidates(
+        self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
+    ) -> Iterator[Fields]:
+        header, direction = self._header, -1 if backwards else 1
+        is_whole = offsets.start <= header.base_offset and header.next_offset <= offsets.stop
+        if header.record_count > _FEW and not (is_whole and positions is None):
+            try:
+                located = _LocatedColumns(self._payload, header.record_count)
+            except _UnusualLayoutError:
+                pass
+            else:
+                indexes: Sequence[int] = _indexes(header, located.offsets, offsets)
+                if positions is not None:
+                    covering = located.covering(positions)
+                    indexes = sorted([index for index in covering if index in indexes])
+                return map(located.at, indexes[::direction])
+        columns = columns_of(bytes(self._payload), header)
+        indexes = _indexes(header, columns.offset_deltas, offsets)
+        return (_fields(columns, index) for index in indexes[::direction])
+
+    def time_deltas_ms(self, offsets: range) -> Sequence[int]:
+        times, offset_deltas = times_of(bytes(self._payload), self._header)
+        indexes = _indexes(self._header, offset_deltas, offsets)
+        return times[indexes.start : indexes.stop] if times else [0] * len(indexes)
 
 
 class _UnusualLayoutError(Exception):
@@ -119,13 +179,13 @@ class _Strings:
         return None if not item and index in self._nulls else bytes(item)
 
 
-class _Columnar:
+class _LocatedColumns:
     def __init__(self, payload: memoryview, count: int) -> None:
         records = _Layout(payload, range(len(payload)))
         self._keys = _Strings(records, Records.KEY_ENDS_FIELD_NUMBER, count)
         self._values = _Strings(records, Records.VALUE_ENDS_FIELD_NUMBER, count)
         self._times = records.numbers(Records.TIMESTAMP_DELTAS_MS_FIELD_NUMBER, count, signed=True)
-        self._offsets = records.numbers(Records.OFFSET_DELTAS_FIELD_NUMBER, count)
+        self.offsets = records.numbers(Records.OFFSET_DELTAS_FIELD_NUMBER, count)
         headers = _Layout(payload, records.place(Records.HEADERS_FIELD_NUMBER))
         self._header_ends = headers.numbers(HeaderColumns.RECORD_ENDS_FIELD_NUMBER, count)
         total = self._header_ends[-1] if self._header_ends else 0
@@ -142,7 +202,7 @@ class _Columnar:
         numbers = range(ends[index - 1] if index else 0, ends[index]) if ends else ()
         return (
             self._times[index] if self._times else 0,
-            self._offsets[index] if self._offsets else index,
+            self.offsets[index] if self.offsets else index,
             self._keys.at(index),
             self._values.at(index),
             [self._header(number) for number in numbers],

@@ -9,23 +9,29 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from itertools import pairwise, repeat
 
+from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.search.query.line import Line
 from millstream_server.broker.search.query.parser import QueryError, parse_query
 from millstream_server.broker.search.query.terms import Term
-from millstream_server.broker.search.scanning.candidates import candidates
+from millstream_server.broker.search.scanning.candidates import BatchRecords, batch_records
 from millstream_server.broker.search.scanning.frames import Frames
 from millstream_server.broker.search.scanning.needles import Prefilter
 from millstream_server.broker.search.scanning.results import Counts, Hits
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import RECORDS_AT
-from millstream_server.storage.batches.payloads import times_of, uncompressed
+from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
 # The rest of a span is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
+# The last scan of a piece is a short one, so a piece should be long enough for this many scans.
+_SCANS_PER_PIECE = 3
+# Locating the records of a large batch can use up the time. A scan that is late still examines one
+# in this many of its records, which limits how often they are located.
+_LATE_SCANS_PER_BATCH = 64
 # Each search for needles passes over its data several times, so that data should fit in the cache.
 _GROUP_BYTES = 512 * 1024
 _FAR_MS = 1 << 64
@@ -81,6 +87,8 @@ class _Scan:
         self._backwards = request.newest_first
         self._results = Counts(request) if request.HasField("count") else Hits(request, self._query)
         self._response = pb.SearchSpanResponse()
+        # The index and the records of the batch that was scanned last.
+        self._current: tuple[int, BatchRecords] | None = None
         # The range of timestamps, and the position of the last hit that was returned before.
         self._since_ms = request.since_ms if request.HasField("since_ms") else -_FAR_MS
         self._until_ms = request.until_ms if request.HasField("until_ms") else _FAR_MS
@@ -144,7 +152,11 @@ class _Scan:
                 start += RECORDS_AT if header.is_kafka else 0
                 payload = frames.view[start : frames.ends[index]]
                 positions = positions and [one - start for one in positions if one >= start]
-            return None if positions == [] else self._scan_records(payload, header, positions)
+            if positions == []:
+                return None
+            records = batch_records(payload, header)
+            self._current = index, records
+            return self._scan_records(records, header, positions)
         except ValueError as error:
             self._response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
             self._response.message = (
@@ -153,20 +165,20 @@ class _Scan:
             return None
 
     def _scan_records(
-        self, payload: memoryview, header: BatchHeader, positions: list[int] | None
+        self, records: BatchRecords, header: BatchHeader, positions: list[int] | None
     ) -> int | None:
         request, query, results, after = self._request, self._query, self._results, self._after
-        start_offset, end_offset, topic = request.start_offset, request.end_offset, request.topic
+        offsets, topic = range(request.start_offset, request.end_offset), request.topic
         backwards, newest_ms = self._backwards, self._newest_ms(header)
         by_append = has_append_time(header, self._log_append_time)
         needs_lines = query is not None or results.needs_lines
-        for fields in candidates(payload, header, positions, backwards=backwards):
+        examined_min = header.record_count // _LATE_SCANS_PER_BATCH
+        candidates = records.candidates(offsets, positions, backwards=backwards)
+        for examined, fields in enumerate(candidates):
             offset = header.base_offset + fields[1]
             time_ms = newest_ms if by_append else header.base_timestamp_ms + fields[0]
             sort_ms = time_ms if time_ms < newest_ms else newest_ms
-            if not (
-                start_offset <= offset < end_offset and self._since_ms <= sort_ms < self._until_ms
-            ):
+            if offset not in offsets or not self._since_ms <= sort_ms < self._until_ms:
                 continue
             if (
                 after
@@ -175,9 +187,15 @@ class _Scan:
             ):
                 continue
             line = Line(topic, *fields[2:]) if needs_lines else None
+            if line is not None and line.is_too_deep:
+                self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+                self._response.message = (
+                    f"the line at offset {offset} was searched as plain text, because it is nested "
+                    f"more than {DEPTH_MAX:,} levels deep"
+                )
             if query is None or (line is not None and query.matches(line)):
                 results.add(sort_ms, time_ms, offset, header.leader_epoch, fields, line)
-            if results.is_full or self._is_late():
+            if results.is_full or (examined >= examined_min and self._is_late()):
                 return offset if backwards else offset + 1
         return None
 
@@ -198,8 +216,11 @@ class _Scan:
             start, end, batches = request.start_offset, stop, range(index + 1)
         else:
             start, end, batches = stop, request.end_offset, range(index, len(frames.ends))
+        if start >= end:
+            return
         has_bounds = self._results.is_full and not request.HasField("count")
-        count = min(len(batches), _REST_PIECES)
+        scanned = max(1, request.end_offset - request.start_offset - (end - start))
+        count = min(len(batches), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
         for low, high in pairwise(len(batches) * one // count for one in range(count + 1)):
             piece = batches[low:high]
             span = pb.RemainingSpan(
@@ -209,25 +230,32 @@ class _Scan:
             )
             if span.start_offset >= span.end_offset:
                 continue
-            if has_bounds and (bound_ms := self._bound_ms(piece)) is not None:
+            if has_bounds and (bound_ms := self._bound_ms(piece, range(start, end))) is not None:
                 span.bound_ms = bound_ms
             yield span
 
-    def _bound_ms(self, indexes: range) -> int | None:
-        """Return the first timestamp of some batches in the direction of the search, or None if it
-        is not known."""
-        times_ms = []
+    def _bound_ms(self, indexes: range, offsets: range) -> int | None:
+        """Return the first timestamp, in the direction of the search, of the records that some
+        batches have at these offsets. Returns None if it is not known."""
+        first, times_ms = max if self._backwards else min, []
         for index in indexes:
-            header = self._frames.header(index)
-            if self._is_late():
+            header, records = self._frames.header(index), None
+            if self._current is not None and self._current[0] == index:
+                records = self._current[1]
+            elif self._is_late():
                 return None
             if not self._has_lines(header):
                 continue
-            times_ms.append(self._newest_ms(header))
-            if not self._backwards and not has_append_time(header, self._log_append_time):
-                try:
-                    deltas, _ = times_of(uncompressed(self._frames.batch(index), header), header)
-                except ValueError:  # The scan of this batch will report the error.
-                    return None
-                times_ms.append(header.base_timestamp_ms + min(deltas, default=0))
-        return max(times_ms, default=None) if self._backwards else min(times_ms, default=None)
+            newest_ms = self._newest_ms(header)
+            if has_append_time(header, self._log_append_time) or (self._backwards and not records):
+                times_ms.append(newest_ms)
+                continue
+            try:
+                if records is None:
+                    payload = uncompressed(self._frames.batch(index), header)
+                    records = batch_records(memoryview(payload), header)
+                if deltas_ms := records.time_deltas_ms(offsets):
+                    times_ms.append(min(newest_ms, header.base_timestamp_ms + first(deltas_ms)))
+            except ValueError:  # The scan of this batch will report the error.
+                return None
+        return first(times_ms, default=None)

@@ -6,10 +6,11 @@ from random import Random
 
 import pytest
 
+from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, CorruptBatchError, build_batch, parse_header
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.merge import Merge
+from millstream_server.broker.search.merge import Merge, Page
 from millstream_server.broker.search.position import PartitionRange
 from millstream_server.broker.search.scanning import needles
 from millstream_server.broker.search.scanning import scan as scanning
@@ -109,7 +110,8 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
                 scanning.append((span, response))
             if scanning:
                 merge.scanned(*scanning.pop(random.randrange(len(scanning))))
-            hits += merge.take(random.randint(1, 5), 1 << 20)
+            merge.take(page := Page(random.randint(1, 5), random.choice((1, 1 << 20))))
+            hits += page.hits
             merge.note_progress()
     expected = [
         (record[1], number, record[0])
@@ -187,3 +189,21 @@ def test_a_hit_that_fits_into_no_response_is_reported_and_the_others_are_returne
 def test_a_query_that_the_leader_cannot_parse_is_reported():
     response = StoredLog(Random(1), batches=1).scan(query="(a")
     assert response.error == errors_pb2.ERROR_REASON_INVALID_REQUEST
+
+
+def scan_nested(depth, query):
+    line = b'{"x":' + b"[" * depth + b'"inner"' + b"]" * depth + b',"level":"error"}'
+    data = framed(stored_batch([(0, NOW_MS, None, line, [])]))
+    request = pb.SearchSpanRequest(end_offset=1, query=query, **ALL)
+    return scan(data, request, log_append_time=False, is_late=bool)
+
+
+def test_a_deeply_nested_line_is_found_by_its_fields():
+    response = scan_nested(DEPTH_MAX - 1, "level=error x=inner")
+    assert (len(response.hits), response.message) == (1, "")
+
+
+def test_a_line_that_is_nested_too_deeply_to_parse_is_reported():
+    response = scan_nested(DEPTH_MAX, "level=error")
+    assert response.error == errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+    assert "offset 0 was searched as plain text" in response.message

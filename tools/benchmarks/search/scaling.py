@@ -1,0 +1,67 @@
+"""Measures how the CPU time of a search grows with its hits and its partitions."""
+
+from itertools import product
+from pathlib import Path
+
+from millstream import Admin, NewTopic, Producer, search
+from tools.benchmarks.search.lines import Lines
+from tools.benchmarks.search.report import Report, WrongHitsError
+from tools.embedded_node import EmbeddedNode
+from tools.figures import cpu_seconds, progress
+
+_PARTITIONS = (20, 200, 2000)
+# The larger number of hits needs more than twice the memory that a search can have.
+_HITS = (100_000, 400_000)
+_ORDERS = {"oldest first": False, "newest first": True}
+# With more partitions, each scan has a smaller share of the memory, and so returns fewer hits. A
+# cost that grew with hits times partitions would be a hundred times as high.
+_PARTITIONS_GROWTH_MAX = 2
+_HITS_GROWTH_MAX = 1.25
+
+
+def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
+    """Return all lines of topics whose partitions were written at the same time. Raises
+    WrongHitsError."""
+    per_hit_s = {}
+    with Admin(bootstrap_servers=node.address) as admin:
+        for partitions, hits in product(_PARTITIONS, _HITS):
+            topic = f"spread-{partitions}-{hits}"
+            admin.create_topics([NewTopic(topic, partitions=partitions)])
+            _deal_out(node.address, topic, partitions, lines, hits)
+            for order, newest_first in _ORDERS.items():
+                name = f"all lines of {partitions:,} partitions, {order}"
+                before_s = _cpu_seconds_with_workers(node)
+                results = search(topic, newest_first=newest_first, bootstrap_servers=node.address)
+                if (found := sum(1 for _ in results)) != hits:
+                    raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
+                cpu_s = _cpu_seconds_with_workers(node) - before_s
+                report.add(name, cpu_seconds=round(cpu_s, 2), hits=hits)
+                per_hit_s[order, partitions, hits] = cpu_s / hits
+            admin.delete_topics([topic])
+    (few_hits, many_hits), fewest, most = _HITS, _PARTITIONS[0], _PARTITIONS[-1]
+    for order in _ORDERS:
+        largest_s = per_hit_s[order, most, many_hits]
+        report.at_most(
+            f"CPU time per hit, {order}, growth from {few_hits:,} to {many_hits:,} hits",
+            largest_s / per_hit_s[order, most, few_hits],
+            _HITS_GROWTH_MAX,
+        )
+        report.at_most(
+            f"CPU time per hit, {order}, growth from {fewest} to {most:,} partitions",
+            largest_s / per_hit_s[order, fewest, many_hits],
+            _PARTITIONS_GROWTH_MAX,
+        )
+
+
+def _deal_out(address: str, topic: str, partitions: int, lines: Lines, count: int) -> None:
+    progress(f"writing {count:,} lines to {partitions:,} partitions")
+    with Producer(bootstrap_servers=address, linger_ms=1000) as producer:
+        for number, (timestamp_ms, value) in enumerate(lines.generate(count, gap_ms=10)):
+            producer.send(topic, value, timestamp_ms=timestamp_ms, partition=number % partitions)
+        if failed := producer.flush().failed:
+            raise RuntimeError(f"{failed} records for {topic} failed")
+
+
+def _cpu_seconds_with_workers(node: EmbeddedNode) -> float:
+    workers = Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()
+    return sum(map(cpu_seconds, (node.pid, *map(int, workers))))
