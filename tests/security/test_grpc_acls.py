@@ -210,7 +210,9 @@ def test_a_method_needs_exactly_its_permissions_on_every_protocol(node, method):
         callers[user] = [acl(user, *one) for one in needed if one != lacking], "denied"
         user = f"{method}-denied-{number}"
         everything = [acl(user, "ALL", one) for one in EVERYTHING]
-        callers[user] = [*everything, acl(user, *lacking, deny=True)], "denied"
+        # WRITE on any topic is an alternative to IDEMPOTENT_WRITE (KIP-679).
+        outcome = "served" if lacking[0] == "IDEMPOTENT_WRITE" else "denied"
+        callers[user] = [*everything, acl(user, *lacking, deny=True)], outcome
     ways = [node.grpc, node.forwarded] + [node.http] * (not descriptor_of(method).client_streaming)
     found, expected = {}, {}
     for user, (acls, outcome) in callers.items():

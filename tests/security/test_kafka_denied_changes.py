@@ -132,8 +132,7 @@ def test_a_change_takes_effect_only_with_its_permission(secured, name):
         until(lambda: codes(admin.call(produce(-1, name))) == {0})
         until(lambda: codes(admin.call(commit(name, 1))) == {0})
         before = state(admin, name)
-        # A topic that may not be created automatically is reported as unknown.
-        assert codes(client.call(change)) & ({3} if name == "metadata" else DENIALS)
+        assert codes(client.call(change)) & DENIALS
         assert state(admin, name) == before
         secured.add_acls(acl(user, *needed.split()))
         assert not codes(client.call(change)) & DENIALS

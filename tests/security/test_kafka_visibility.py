@@ -74,7 +74,8 @@ def test_a_coordinator_checks_requests_for_partitions_and_sees_a_grant_through_a
 def test_a_grant_through_one_broker_applies_to_the_next_request_on_another(nodes):
     with nodes.user(OTHER_BROKER, "granted") as client:
         for name in (f"granted-{number}" for number in range(10)):
-            asked = request("metadata", 9, {"topics": [{"name": name}]})
+            fields = {"topics": [{"name": name}], "allow_auto_topic_creation": False}
+            asked = request("metadata", 9, fields)
             assert TOPIC in codes(client.call(asked))
             nodes.secured.add_acls(acl("granted", "DESCRIBE", f"topic:{name}"))
             assert TOPIC not in codes(client.call(asked))

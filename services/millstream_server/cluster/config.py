@@ -61,6 +61,8 @@ class ClusterConfig(Struct, frozen=True):
     retention: dict[str, int] = field(default_factory=dict)
     # True for a broker that was started without log.retention.ms.
     retention_may_be_forgotten: bool = False
+    # Whether a missing topic is created on first use (auto.create.topics.enable).
+    auto_create_topics: bool = False
     # The part of this node's configuration that clients may read, by key.
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
     # Only used to describe a node that has no log directory.

@@ -19,6 +19,7 @@ from millstream_server.cluster.coordinators import check_group_id, coordinator_o
 from millstream_server.cluster.listener_addresses import quorum_for, version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.public_messages import (
+    hide_settings,
     node_message,
     node_messages,
     topic_message,
@@ -104,7 +105,7 @@ class MetadataServicer:
         found = [topic_by_name(image, name) for name in request.names]
         found += [topic_by_id(image, topic_id) for topic_id in request.topic_ids]
         return public.DescribeTopicsResponse(
-            topics=[topic_message(topic) for topic in found], version=image.version
+            topics=[topic_message(topic, caller.access) for topic in found], version=image.version
         )
 
     async def _create_missing(self, image: Image, names: Iterable[str], caller: Caller) -> Image:
@@ -129,7 +130,9 @@ class MetadataServicer:
     ) -> public.CreateTopicResponse:
         """Create a topic."""
         write = pb.ExecuteRequest(create_topic=request)
-        return (await self._write(write, caller)).create_topic
+        response = (await self._write(write, caller)).create_topic
+        hide_settings(response.topic, caller.access)
+        return response
 
     async def delete_topic(
         self, request: public.DeleteTopicRequest, caller: Caller
@@ -143,7 +146,9 @@ class MetadataServicer:
     ) -> public.CreatePartitionsResponse:
         """Add partitions to a topic."""
         write = pb.ExecuteRequest(create_partitions=request)
-        return (await self._write(write, caller)).create_partitions
+        response = (await self._write(write, caller)).create_partitions
+        hide_settings(response.topic, caller.access)
+        return response
 
     async def describe_configs(
         self, request: public.DescribeConfigsRequest, caller: Caller

@@ -151,6 +151,7 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         topic_configs=topic_configs(config),
         retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
         retention_may_be_forgotten="broker" in roles and not is_set,
+        auto_create_topics=config.auto_create_topics_enable,
         node_settings=_node_settings(config),
         data_dir=config.data_dir,
     )

@@ -63,7 +63,15 @@ class Discovery:
     """Serves requests from the node's image. Encoded responses are cached until the image changes,
     because after a failure all clients of a topic send the same request at once."""
 
-    def __init__(self, plane: MetadataPlane, images: FreshImages, dead_nodes: DeadNodes) -> None:
+    def __init__(
+        self,
+        plane: MetadataPlane,
+        images: FreshImages,
+        dead_nodes: DeadNodes,
+        *,
+        auto_create_topics: bool,
+    ) -> None:
+        self._auto_create_topics = auto_create_topics
         self._plane = plane
         self._images = images
         self._kept: dict[_Question, bytes] = {}
@@ -176,14 +184,19 @@ class Discovery:
         if not self._missing(wanted) or not await self._images.catch_up():
             return {}
         errors = {one: _why_missing(one) for one in self._missing(wanted)}
-        names = [
-            str(one)
-            for one, code in errors.items()
+        creatable = [
+            str(name)
+            for name, code in errors.items()
             if create
             and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            and one not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
-            and call.caller.access.denial(TOPIC, one, Operation.CREATE) is None
+            and name not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
         ]
+        names = []
+        for name in creatable:
+            if call.caller.access.denial(TOPIC, name, Operation.CREATE) is None:
+                names.append(name)
+            elif self._auto_create_topics:  # otherwise, the permission would not help
+                errors[name] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
         if names:
             errors.update(dict.fromkeys(names, await self._create(names, call)))
         return errors
