@@ -49,8 +49,8 @@ class ParquetWriter:
         self._flush()
 
     def _encode_row_group(self) -> None:
-        if self._batches:
-            self._file.write_table(self._arrow.Table.from_batches(self._batches))
+        # Even an empty one, because pyarrow 18 fails to read a file without row groups.
+        self._file.write_table(self._arrow.Table.from_batches(self._batches, self._schema))
         self._batches, self._batch_bytes = [], 0
 
     def _flush(self) -> None:
