@@ -164,7 +164,7 @@ bench-small: setup ## Compare the cost of small requests with an earlier version
 	@$(BIN)/python -m tools.benchmarks.small
 
 .PHONY: bench-search
-bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS
+bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS ONLY
 	@$(BIN)/python -m tools.benchmarks.search
 
 .PHONY: bench-console
