@@ -825,7 +825,7 @@ type Topic struct {
 	Partitions []*Partition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// True for internal topics, such as `__consumer_offsets`.
 	Internal bool `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
-	// The settings that were set explicitly on the topic.
+	// The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// How keys are spread over the partitions. A client that does not know the value must not choose partitions by key.
 	KeyPartitioner KeyPartitioner `protobuf:"varint,6,opt,name=key_partitioner,json=keyPartitioner,proto3,enum=millstream.v1.KeyPartitioner" json:"key_partitioner,omitempty"`

@@ -446,7 +446,7 @@ class Topic(_message.Message):
 
     @_builtins.property
     def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The settings that were set explicitly on the topic."""
+        """The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`."""
 
     def __init__(
         self,

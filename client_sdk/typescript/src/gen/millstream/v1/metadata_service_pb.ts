@@ -363,7 +363,7 @@ export type Topic = Message<"millstream.v1.Topic"> & {
   internal: boolean;
 
   /**
-   * The settings that were set explicitly on the topic.
+   * The settings that were set explicitly on the topic. A caller without DESCRIBE_CONFIGS receives only `message.timestamp.type`.
    *
    * @generated from field: map<string, string> configs = 5;
    */
