@@ -112,6 +112,10 @@ ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against 
 test-unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit
 
+.PHONY: test-lowest
+test-lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
+	@$(BIN)/python -m tools.checks.lowest_versions $(ONLY)
+
 .PHONY: test-paused
 test-paused: setup ## Find tests that need a fast machine, by pausing them repeatedly: ONLY
 	@$(BIN)/python -m pytest -p tests.pauses --numprocesses 8 $(or $(ONLY),tests/unit)
@@ -226,6 +230,10 @@ compaction: setup ## Measure the speed of compaction and its effect on new recor
 .PHONY: failover
 failover: setup ## Measure failover after the loss of the controller, a broker or a coordinator: ROUNDS KINDS
 	@$(BIN)/python -m tools.campaigns.failover
+
+.PHONY: vanish
+vanish: setup ## Measure how soon nodes and clients reconnect to a machine that vanished and has returned: SECONDS
+	@$(BIN)/python -m tools.campaigns.vanish
 
 .PHONY: kafka-failover
 kafka-failover: setup ## Check Kafka's clients for losses and pauses when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA

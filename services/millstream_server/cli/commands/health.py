@@ -35,7 +35,7 @@ def health(invocation: Invocation) -> None:
         text = f"the check itself failed: {_reason(invocation, error)}"
         assessment = Assessment((Finding(Severity.UNKNOWN, text),), {})
     if invocation.output.for_people:
-        print(assessment.nagios_line(), file=invocation.output.stdout)
+        invocation.output.line(assessment.nagios_line())
     else:
         invocation.output.show(assessment.document())
     raise Finished(int(assessment.severity))

@@ -4,12 +4,14 @@ import io
 import json
 import logging
 import re
+from pathlib import Path
 
 import pytest
 import yaml
 
 from millstream import Producer
 from millstream.testing import Cluster
+from millstream_server import cli
 from millstream_server.cli.invocation.output import FORMS, Column, Output, Table
 from millstream_server.cli.main import main
 
@@ -73,3 +75,17 @@ def test_records_are_escaped_on_a_terminal_and_exact_in_a_pipe(monkeypatch):
         document = consume("--format", "jsonl", is_terminal=True)
     assert not RAW.search(document)
     assert json.loads(document)["key"] == NAME
+
+
+def test_commands_print_only_through_the_classes_that_escape():
+    folder = Path(cli.__file__).parent
+    prints = re.compile(r"\b(print|print_exc|s?echo|std(out|err)\.write)\(")
+    paths = (path for path in folder.rglob("*.py") if prints.search(path.read_text()))
+    assert {path.relative_to(folder).as_posix() for path in paths} == {
+        "invocation/output.py",
+        "logs/screen.py",
+        "records/record_output.py",
+        "local/sample/topics.py",  # to a file
+        "main.py",  # the help
+        "start.py",  # the name of a missing library
+    }
