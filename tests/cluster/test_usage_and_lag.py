@@ -194,3 +194,30 @@ def test_a_lost_majority_is_critical_although_a_voter_remembers_its_leader(tmp_p
             )
             assert "the metadata quorum has no leader" in [one.text for one in health.findings]
             assert admin.describe_quorum().leader_id is None
+
+
+def test_time_behind_includes_the_wait_before_the_first_commit_and_before_a_restart():
+    partition, hour_s = TopicPartition("waiting", 0), 3600
+    with Cluster() as cluster, Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+
+        def await_hours_behind(hours):
+            complete(
+                lambda: admin.describe_lag(["archiver"]).groups,
+                lambda groups: groups and (groups[0].lag_ms or 0) // (hour_s * 1000) == hours,
+            )
+
+        with Producer(
+            bootstrap_servers=cluster.bootstrap_servers, transactional_id="writer"
+        ) as producer:
+            for _ in range(2):
+                with producer.transaction():
+                    producer.send("waiting", b"value", timestamp_ms=1)
+                cluster.advance(hour_s + 60)
+        admin.alter_group_offsets("archiver", {partition: 0})
+        await_hours_behind(2)
+        admin.alter_group_offsets("archiver", {partition: 1})  # The marker is not a record.
+        await_hours_behind(1)
+        cluster.restart(1)
+        await_hours_behind(1)
+        admin.alter_group_offsets("archiver", {partition: 3})
+        await_hours_behind(0)

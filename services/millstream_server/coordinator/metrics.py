@@ -137,8 +137,8 @@ class _GroupCollector(Collector):
         )
         seconds = GaugeMetricFamily(
             prefix + "lag_seconds",
-            "Lag in seconds: the time since the coordinator first saw that the partition has "
-            "a record at or after the group's committed offset.",
+            "Lag in seconds: how long the first record at or after the group's committed offset "
+            "has been waiting.",
             labels=labels,
         )
         topics = self._shards.topics.by_id
@@ -152,6 +152,6 @@ class _GroupCollector(Collector):
                 lag_records = self._end_offsets.lag_records(partition, committed)
                 if lag_records is not None:
                     records.add_metric(values, lag_records)
-                    lag_ms = self._end_offsets.lag_ms(partition, committed.offset)
+                    lag_ms = self._end_offsets.lag_ms(group.group_id, partition, committed.offset)
                     seconds.add_metric(values, lag_ms / 1000)
         return offsets, records, seconds

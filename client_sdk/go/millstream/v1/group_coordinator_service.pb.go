@@ -2891,8 +2891,7 @@ type PartitionLag struct {
 	EndOffset *uint64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
 	// Number of records at or after the committed offset. Unset in the same case.
 	LagRecords *uint64 `protobuf:"varint,6,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
-	// Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
-	// same case.
+	// Milliseconds for which the first record at or after the committed offset has been waiting. Unset in the same case.
 	LagMs         *uint64 `protobuf:"varint,7,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1474,9 +1474,7 @@ class PartitionLag(_message.Message):
     lag_records: _builtins.int
     """Number of records at or after the committed offset. Unset in the same case."""
     lag_ms: _builtins.int
-    """Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
-    same case.
-    """
+    """Milliseconds for which the first record at or after the committed offset has been waiting. Unset in the same case."""
     def __init__(
         self,
         *,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class UsageServiceStub(object):
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it.
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it.
     """
 
     def __init__(self, channel):
@@ -55,10 +55,15 @@ class UsageServiceStub(object):
                 request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.SerializeToString,
                 response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.FromString,
                 _registered_method=True)
+        self.GetRecordAges = channel.unary_unary(
+                '/millstream_server.v1.UsageService/GetRecordAges',
+                request_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesRequest.SerializeToString,
+                response_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesResponse.FromString,
+                _registered_method=True)
 
 
 class UsageServiceServicer(object):
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it.
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it.
     """
 
     def GetBrokerUsage(self, request, context):
@@ -89,6 +94,13 @@ class UsageServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetRecordAges(self, request, context):
+        """Returns the ages of records in partitions that the broker leads. Coordinators call this to measure the lag of groups.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_UsageServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -112,6 +124,11 @@ def add_UsageServiceServicer_to_server(servicer, server):
                     request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.FromString,
                     response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.SerializeToString,
             ),
+            'GetRecordAges': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetRecordAges,
+                    request_deserializer=millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesRequest.FromString,
+                    response_serializer=millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'millstream_server.v1.UsageService', rpc_method_handlers)
@@ -121,7 +138,7 @@ def add_UsageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class UsageService(object):
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it.
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it.
     """
 
     @staticmethod
@@ -222,6 +239,33 @@ class UsageService(object):
             '/millstream_server.v1.UsageService/GetExpiredRecords',
             millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsRequest.SerializeToString,
             millstream__server_dot_v1_dot_usage__service__pb2.GetExpiredRecordsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetRecordAges(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/millstream_server.v1.UsageService/GetRecordAges',
+            millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesRequest.SerializeToString,
+            millstream__server_dot_v1_dot_usage__service__pb2.GetRecordAgesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -27,7 +27,7 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class UsageServiceStub:
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it."""
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -41,10 +41,12 @@ class UsageServiceStub:
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
     GetExpiredRecords: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]
     """Returns how much other retention limits would delete from the partitions that the broker leads."""
+    GetRecordAges: _grpc.UnaryUnaryMultiCallable[_usage_service_pb2.GetRecordAgesRequest, _usage_service_pb2.GetRecordAgesResponse]
+    """Returns the ages of records in partitions that the broker leads. Coordinators call this to measure the lag of groups."""
 
 @_typing.type_check_only
 class UsageServiceAsyncStub(UsageServiceStub):
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it."""
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetBrokerUsage: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetBrokerUsageRequest, _usage_service_pb2.GetBrokerUsageResponse]  # type: ignore[assignment]
@@ -55,9 +57,11 @@ class UsageServiceAsyncStub(UsageServiceStub):
     """Returns the partitions that the broker leads and that have an open transaction. Requires metadata version 5."""
     GetExpiredRecords: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetExpiredRecordsRequest, _usage_service_pb2.GetExpiredRecordsResponse]  # type: ignore[assignment]
     """Returns how much other retention limits would delete from the partitions that the broker leads."""
+    GetRecordAges: _aio.UnaryUnaryMultiCallable[_usage_service_pb2.GetRecordAgesRequest, _usage_service_pb2.GetRecordAgesResponse]  # type: ignore[assignment]
+    """Returns the ages of records in partitions that the broker leads. Coordinators call this to measure the lag of groups."""
 
 class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Served by every broker, to other brokers of the cluster only. Each call describes only the broker that receives it."""
+    """Served by every broker, to other nodes of the cluster only. Each call describes only the broker that receives it."""
 
     @_abc_1.abstractmethod
     def GetBrokerUsage(
@@ -90,5 +94,13 @@ class UsageServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_usage_service_pb2.GetExpiredRecordsResponse, _abc.Awaitable[_usage_service_pb2.GetExpiredRecordsResponse]]:
         """Returns how much other retention limits would delete from the partitions that the broker leads."""
+
+    @_abc_1.abstractmethod
+    def GetRecordAges(
+        self,
+        request: _usage_service_pb2.GetRecordAgesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_usage_service_pb2.GetRecordAgesResponse, _abc.Awaitable[_usage_service_pb2.GetRecordAgesResponse]]:
+        """Returns the ages of records in partitions that the broker leads. Coordinators call this to measure the lag of groups."""
 
 def add_UsageServiceServicer_to_server(servicer: UsageServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -2,9 +2,11 @@
 
 import asyncio
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from itertools import starmap
 
 from millstream.v1 import monitoring_service_pb2 as public
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
@@ -88,6 +90,20 @@ class OwnUsage:
                 response.partitions.add(topic_id=topic_id, partition=number, age_ms=age_ms)
         return response
 
+    async def get_record_ages(
+        self, request: pb.GetRecordAgesRequest, caller: Caller
+    ) -> pb.GetRecordAgesResponse:
+        """Return the age of the record at each position."""
+        response = pb.GetRecordAgesResponse()
+        for index, position in enumerate(request.positions):
+            with suppress(ServiceError):  # The coordinator asks again.
+                replica = self._replicas.find(position.topic_id, position.partition)
+                replica.check_readable()
+                appended_ms = await self._replicas.reader.find_append_time(replica, position.offset)
+                if appended_ms is not None:
+                    response.ages_ms[index] = max(0, self._context.clock.wall_ms() - appended_ms)
+        return response
+
     async def get_expired_records(
         self, request: pb.GetExpiredRecordsRequest, caller: Caller
     ) -> pb.GetExpiredRecordsResponse:
@@ -160,6 +176,7 @@ class OwnUsage:
 USAGE_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["UsageService"],
     Row("GetBrokerUsage", OwnUsage.get_broker_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("GetRecordAges", OwnUsage.get_record_ages, Operation.CLUSTER_ACTION, always(CLUSTER)),
     Row("GetReplicaUsage", OwnUsage.get_replica_usage, Operation.CLUSTER_ACTION, always(CLUSTER)),
     Row(
         "GetExpiredRecords", OwnUsage.get_expired_records, Operation.CLUSTER_ACTION, always(CLUSTER)

@@ -24,10 +24,11 @@ from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.isolation import READ_COMMITTED, Isolation
+from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import (
+    first_append_ms,
     has_append_time,
     has_records,
     of_one_timestamp_type,
@@ -50,6 +51,9 @@ KafkaBatches = tuple[list[bytes | memoryview], int, Sequence[Aborted]]
 # The most bytes that are read to find the last records of a log, and the size of each read.
 _COUNTED_BYTES_MAX = 16 * 1024 * 1024
 _COUNTED_RUN_BYTES = 1024 * 1024
+# The sizes of the reads that look for the next record. Only markers and aborted batches need more
+# than the first.
+_NEXT_RECORD_READ_BYTES = (1, 4096, 64 * 1024, 1024 * 1024)
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
@@ -160,6 +164,23 @@ class Reader:
         """Find the record with the largest timestamp below ``latest_offset``. Raises
         ServiceError."""
         return await self._look_up(replica, partial(replica.log.find_newest, latest_offset))
+
+    async def find_append_time(self, replica: Replica, offset: int) -> int | None:
+        """Return the append time of the first record from ``offset`` on that is not aborted, or
+        None if there is none nearby. Raises ServiceError."""
+        return await self._look_up(replica, partial(self._next_append_ms, replica, offset))
+
+    def _next_append_ms(self, replica: Replica, offset: int) -> int | None:
+        for bytes_max in _NEXT_RECORD_READ_BYTES:
+            # The records of an open transaction count as lag too.
+            isolation = READ_COMMITTED if offset < replica.last_stable_offset else READ_UNCOMMITTED
+            run = self.read(replica, isolation, offset, bytes_max, verified=True)
+            if not run.data:
+                break
+            if (appended_ms := first_append_ms(run)) is not None:
+                return appended_ms
+            offset = run.next_offset
+        return None
 
     async def find_last(
         self, replica: Replica, isolation: Isolation, count: int, latest_offset: int

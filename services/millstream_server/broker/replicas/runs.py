@@ -27,6 +27,7 @@ from millstream_server.storage.model.run import Run
 # The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
 _BASE_OFFSET = slice(15, 23)
+_APPEND_TIMESTAMP = slice(29, 37)
 _LOW_ATTRIBUTES = 43
 _LAST_OFFSET_DELTA = slice(48, 52)
 _RECORD_COUNT = slice(53, 57)
@@ -101,6 +102,16 @@ def has_records(run: Run) -> bool:
         if kind != ATTRIBUTE_CONTROL and _field(data, start, _RECORD_COUNT):
             return True
     return False
+
+
+def first_append_ms(run: Run) -> int | None:
+    """Return the append time of the first batch with records that is not a control batch."""
+    data = run.data
+    for _, start in _frames(data):
+        is_control = data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL
+        if not is_control and _field(data, start, _RECORD_COUNT):
+            return _field(data, start, _APPEND_TIMESTAMP)
+    return None
 
 
 def record_ranges(run: Run, start_offset: int, end_offset: int) -> Iterator[range]:

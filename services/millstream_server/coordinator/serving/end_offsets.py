@@ -20,6 +20,7 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
 from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
 from millstream_server.coordinator.serving.next_records import NextRecords, Position
+from millstream_server.coordinator.serving.record_ages import GroupPartition, RecordAges
 from millstream_server.coordinator.shards.log_client import BrokerChannels
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
 from millstream_server.runtime.rpc.errors import error_of
@@ -33,6 +34,11 @@ class _Known(Struct):
     """The known bounds of one log."""
 
     bounds: LogBounds
+    # The records below this offset arrived while the log was not sampled, so they may be much
+    # older than ``history`` shows.
+    sampled_from_offset: int
+    # The monotonic time of the last sample.
+    sampled_ms: int
     # True if the last lookup got no response, so the log may have grown since.
     unsure: bool = False
     history: EndOffsetHistory = field(default_factory=EndOffsetHistory)
@@ -53,6 +59,7 @@ class EndOffsets:
         self._config = config
         self._clock = clock
         self._next_records = NextRecords(image, channels, config.end_offset_timeout_ms)
+        self._ages = RecordAges(image, channels, clock, config.end_offset_timeout_ms)
         self._known: dict[Partition, _Known] = {}
         self._wanted: dict[int, dict[Partition, list[asyncio.Future[None]]]] = {}
         self._asking: dict[int, asyncio.Task[None]] = {}
@@ -185,11 +192,31 @@ class EndOffsets:
         done = sum(max(0, end - max(begin, start)) for begin, end in ranges) if ranges else 0
         return max(0, known.bounds.end_offset - start - done)
 
-    def lag_ms(self, partition: Partition, offset: int) -> int:
-        """How long ago the log was first seen to have records at this offset; 0 if it has none."""
+    def lag_ms(self, group_id: str, partition: Partition, offset: int) -> int:
+        """How long the record at a group's committed offset has waited; 0 if there is none."""
         known = self._known.get(partition)
+        if known is None:
+            return 0
         start = self._next_records.offset_after(partition, offset)
-        return 0 if known is None else known.history.age_ms(start, self._clock.monotonic_ms())
+        seen_ms = known.history.age_ms(start, self._clock.monotonic_ms())
+        if start >= known.sampled_from_offset:
+            return seen_ms
+        return max(seen_ms, self._ages.age_ms((group_id, partition)))
+
+    async def look_up_ages(
+        self, offsets: Mapping[GroupPartition, int], *, are_all: bool = False
+    ) -> None:
+        """Look up the ages of the records at these committed offsets, where the samples do not show
+        them. If these ``are_all`` committed offsets, forget all other ages."""
+        unsampled = {}
+        for (group_id, partition), offset in offsets.items():
+            if offset >= 0 and (known := self._known.get(partition)) is not None:
+                start = self._next_records.offset_after(partition, offset)
+                if start < known.sampled_from_offset:
+                    unsampled[group_id, partition] = max(start, known.bounds.start_offset)
+        if are_all:
+            self._ages.forget_others(unsampled)
+        await self._ages.look_up(unsampled)
 
     async def skip_markers(self, positions: Iterable[Position]) -> None:
         """Exclude the markers and aborted records that directly follow these committed offsets from
@@ -278,11 +305,14 @@ class EndOffsets:
     def _learn(self, partition: Partition, bounds: LogBounds) -> bool:
         """Store the bounds from a response. Returns False if they came from a former leader, whose
         end offset may be too low."""
-        known = self._known.get(partition)
+        known, now_ms = self._known.get(partition), self._clock.monotonic_ms()
         if known is None:
-            known = self._known[partition] = _Known(bounds)
+            known = self._known[partition] = _Known(bounds, bounds.end_offset, now_ms)
         if bounds.leader_epoch < known.bounds.leader_epoch:
             return False
-        known.bounds, known.unsure = bounds, False
-        known.history.add(bounds.end_offset, self._clock.monotonic_ms())
+        has_gap = now_ms - known.sampled_ms > 2 * self._config.lag_interval_ms
+        if has_gap or bounds.end_offset < known.sampled_from_offset:
+            known.sampled_from_offset = bounds.end_offset
+        known.bounds, known.unsure, known.sampled_ms = bounds, False, now_ms
+        known.history.add(bounds.end_offset, now_ms)
         return True

@@ -15,12 +15,15 @@ from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.serving.lag_history import LagHistory
+from millstream_server.coordinator.serving.record_ages import GroupPartition
 from millstream_server.runtime.rpc.access import GROUP, TOPIC, Access
 
 # How long a call waits for new end offsets before it uses the last known ones. A call for all
 # groups waits less, because it may ask for thousands.
 _NAMED_WAIT_S = 0.5
 _ALL_WAIT_S = 0.05
+# How long a sample may keep the leaders' disks busy with looking up the ages of records.
+_AGES_WAIT_S = 1.0
 # The number of committed offsets after which a call lets other tasks run.
 _OFFSETS_PER_STEP = 500
 
@@ -60,6 +63,8 @@ class GroupLags:
                 for group in self.groups()
                 for partition, committed in group.committed_offsets.items()
             )
+        offsets = self._offsets_of(self.groups())
+        await _wait_at_most(_AGES_WAIT_S, self._end_offsets.look_up_ages(offsets, are_all=True))
         # The key is the group itself, so a group that is recreated or reloaded has no history.
         lags: Counter[tuple[Hashable, bytes]] = Counter()
         for group in self.groups():
@@ -74,8 +79,8 @@ class GroupLags:
     ) -> pb.DescribeLagResponse:
         """Return the lag of the requested groups. Committed offsets are never cached."""
         if request.group_ids or request.topic:
-            groups = (group for _, group in self._select(request.group_ids))
-            await _wait_at_most(_NAMED_WAIT_S, self._refresh(groups, request.topic))
+            groups = [group for _, group in self._select(request.group_ids)]
+            await _wait_at_most(_NAMED_WAIT_S, self._refresh_with_ages(groups, request.topic))
         else:
             await _wait_at_most(_ALL_WAIT_S, self._refresh_all.get())
         response = pb.DescribeLagResponse(history_interval_ms=self._interval_ms)
@@ -121,6 +126,20 @@ class GroupLags:
     async def _refresh(self, groups: Iterable[Group], topic: str = "") -> None:
         await self._end_offsets.refresh(sorted(self._partitions_of(groups, topic)))
 
+    async def _refresh_with_ages(self, groups: Sequence[Group], topic: str) -> None:
+        """A call for all groups uses the ages of the last sample instead, to spare the disks."""
+        await self._refresh(groups, topic)
+        await self._end_offsets.look_up_ages(self._offsets_of(groups, topic))
+
+    def _offsets_of(self, groups: Sequence[Group], topic: str = "") -> dict[GroupPartition, int]:
+        partitions = self._partitions_of(groups, topic)
+        return {
+            (group.group_id, partition): committed.offset
+            for group in groups
+            for partition, committed in group.committed_offsets.items()
+            if partition in partitions
+        }
+
     def _topic_names(
         self, shard: GroupShard, group: Group, only: str, access: Access
     ) -> dict[bytes, str]:
@@ -156,7 +175,7 @@ class GroupLags:
             if is_offline:  # The last known end offset may be long out of date.
                 lag_records = None
             if lag_records is not None:
-                lag_ms = end_offsets.lag_ms(partition, committed.offset)
+                lag_ms = end_offsets.lag_ms(group.group_id, partition, committed.offset)
                 all_records.append(lag_records)
                 all_ms.append(lag_ms)
             if with_partitions:

@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import Image
+from millstream_protocol.v1.usage_service_pb2 import GetRecordAgesResponse
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
@@ -23,9 +24,14 @@ class Leader:
         self.may_answer = asyncio.Event()
         self.may_answer.set()
         self.asked = 0
+        self.dated_offsets: list[int] = []
 
     def unary_unary(self, path: str, **_: object) -> Any:
-        return self._list_offsets
+        return self._record_ages if path.endswith("/GetRecordAges") else self._list_offsets
+
+    async def _record_ages(self, request: Any, timeout: float) -> GetRecordAgesResponse:
+        self.dated_offsets += [position.offset for position in request.positions]
+        return GetRecordAgesResponse(ages_ms={0: 50_000})
 
     def stream_stream(self, path: str, **_: object) -> Any:
         return None
@@ -99,3 +105,18 @@ async def test_a_late_answer_of_a_former_leader_is_ignored() -> None:
     assert await first == {LOG: LogBounds(0, 32)}, "a commit at 30 is fine all the same"
     assert ends.end_offset(LOG) == 32
     await ends.close()
+
+
+async def test_only_a_record_that_arrived_in_a_gap_between_samples_is_looked_up_and_once() -> None:
+    channels, clock, partition = Channels(), ManualClock(), (bytes(16), 0)
+    channels.leaders.append(leader := Leader(end_offset=0, leader_epoch=1))
+    leader.may_answer.set()
+    ends = EndOffsets(Image, channels, CoordinatorConfig(), clock)  # type: ignore[arg-type]
+    lags_ms = []
+    for pause_ms, committed in ((0, 1), (10_000, 1), (60_000, 2), (10_000, 2)):
+        clock.advance(pause_ms)
+        leader.end_offset += 1
+        await ends.refresh([partition])
+        await ends.look_up_ages({("g", partition): committed}, are_all=True)
+        lags_ms.append(ends.lag_ms("g", partition, committed))
+    assert (lags_ms, leader.dated_offsets) == ([0, 0, 50_000, 60_000], [2])

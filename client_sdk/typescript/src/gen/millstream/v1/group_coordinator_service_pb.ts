@@ -1595,8 +1595,7 @@ export type PartitionLag = Message<"millstream.v1.PartitionLag"> & {
   lagRecords?: bigint;
 
   /**
-   * Milliseconds since the coordinator first saw that the partition has a record at or after the committed offset. Unset in the
-   * same case.
+   * Milliseconds for which the first record at or after the committed offset has been waiting. Unset in the same case.
    *
    * @generated from field: optional uint64 lag_ms = 7;
    */
