@@ -110,7 +110,7 @@ class NodeLiveness:
         self._ending: set[_Session] = set()
         # Node id -> epoch of the nodes whose last heartbeat said that their disk rejects appends.
         self.refusing_disks: dict[int, int] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[object]] = set()
         self._gathered: asyncio.Task[int] | None = None
         controller.on_activity(self._activity_changed)
 
@@ -301,6 +301,8 @@ class NodeLiveness:
         # heartbeats of other nodes arrive.
         if self._gathered is None:
             self._gathered = asyncio.get_running_loop().create_task(self._gathered_barrier())
+            self._tasks.add(self._gathered)
+            self._gathered.add_done_callback(self._tasks.discard)
             # Retrieves the exception in case all waiting calls are gone when the round fails.
             self._gathered.add_done_callback(lambda task: task.cancelled() or task.exception())
         return await asyncio.shield(self._gathered)
