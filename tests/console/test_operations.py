@@ -91,6 +91,14 @@ def test_a_setting_shows_its_origin_and_can_be_changed_and_removed(page, admin):
     expect(cells(row).nth(2)).to_have_text("Cluster")
 
 
+def test_a_lower_retention_shows_how_much_it_deletes(page, admin, producer):
+    fill(admin, producer, "shortened", 3)
+    visit(page, "topics/shortened?tab=settings")
+    dialog = open_dialog(page, "Change retention.ms")
+    field(dialog, "Value").fill("1")
+    expect(dialog).to_contain_text("This value deletes about 3 records")
+
+
 def test_a_record_is_sent_to_an_added_partition(page, admin):
     admin.create_topics([NewTopic("grown", 1)])
     visit(page, "topics/grown")

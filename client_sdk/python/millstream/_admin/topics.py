@@ -10,7 +10,7 @@ from millstream._admin.types import (
 )
 from millstream._client import methods
 from millstream._client.cluster import TopicInfo, topic_from_proto
-from millstream._errors import UnknownTopicError
+from millstream._errors import UnknownTopicError, UnsupportedError
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import monitoring_service_pb2 as monitoring_pb
 
@@ -149,7 +149,10 @@ async def preview_retention(
         set={key: _config_text(value) for key, value in changes.items() if value is not None},
         unset=[key for key, value in changes.items() if value is None],
     )
-    response = await operation.call(methods.PREVIEW_RETENTION, request)
+    try:
+        response = await operation.call(methods.PREVIEW_RETENTION, request)
+    except UnsupportedError:
+        raise UnsupportedError("a preview of retention needs brokers of 0.4.0 or later") from None
     return RetentionPreview(
         tuple(
             TopicDeletion(
