@@ -17,7 +17,7 @@ from millstream_server.cli.security.users import check_password_name, obtain_pas
 
 if TYPE_CHECKING:
     from millstream import Acl, Admin
-    from millstream_server.cli.admin.declaration import DeclaredTopic
+    from millstream_server.cli.commands.apply_file import DeclaredTopic
 
 # A new cluster returns these until all brokers have registered and its metadata version is raised.
 _CODES_WHILE_STARTING = ("INVALID_REPLICATION_FACTOR", "UNSUPPORTED")
@@ -34,17 +34,24 @@ def apply(
     omits. It waits for up to `--timeout` for a cluster that is still starting. For example:
 
         topics:
-        - {name: otlp-logs, partitions: 6, settings: {retention.ms: -1}}
+        - name: otlp-logs
+          partitions: 6
+          settings:
+            retention.ms: 2592000000
         users:
-        - {name: shipper, passwordFile: shipper.password}
+        - name: shipper
+          passwordFile: shipper.password
         acls:
-        - {user: shipper, operations: [write], topics: [otlp-logs]}
+        - user: shipper
+          operations: [write]
+          topics: [otlp-logs]
 
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
-    `cluster: true`, `host` and `permission: deny`. A `passwordFile` is relative to the file.
+    `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
+    to the file.
     """
     from millstream import MillstreamError
-    from millstream_server.cli.admin.declaration import parse_declaration
+    from millstream_server.cli.commands.apply_file import parse_declaration
 
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
