@@ -85,7 +85,11 @@ def check_value_set(path: Path) -> None:
 
 def check_certificates(objects: Objects, configs: Mapping[str, NodeConfig]) -> None:
     """If cert-manager issues the certificates, each pod must get one for exactly its own node."""
-    named = {one.pod: named_node(one.names) for one in requested_certificates(objects)}
+    named = {
+        request.pod: node
+        for request in requested_certificates(objects)
+        if (node := named_node(request.names))
+    }
     wanted = {pod: NodeName(one.cluster_id, one.node_id) for pod, one in configs.items()}
     if named and named != wanted:
         raise CheckError(f"the certificates name the nodes {named} instead of {wanted}")

@@ -68,6 +68,7 @@ tls:
   # Whether clients need a certificate: required or optional. Empty: optional if auth requires credentials, and otherwise required.
   clientAuth: ""
   # A Secret with the keys ca.crt and, for each pod, POD.crt and POD.key.
+  # If clients need a certificate, provisioning needs one too, in provisioning.crt and provisioning.key.
   existingSecret: ""
   certManager:
     # The name, kind and group of a private issuer that fills in ca.crt. Empty: the chart creates a CA for this release.
@@ -93,6 +94,19 @@ auth:
   superUsers: []
   # Accept passwords and tokens on listeners without TLS.
   allowPlaintextCredentials: false
+
+# A Job creates and updates these with `millstream cluster apply` at each installation and upgrade. Removing an entry deletes nothing.
+provisioning:
+  # Each has a name, and optionally partitions, replicationFactor and settings, such as `retention.ms: 86400000`.
+  topics: []
+  # Each has a name and a passwordSecret, which is the name of a Secret with the key `password`.
+  users: []
+  # Each has a user, a list of operations, and at least one of topics, groups, transactionalIds and `cluster: true`.
+  # A final * makes a name a prefix. Optional: `permission: deny`, and host.
+  acls: []
+  # Run the Job as a hook, so that Helm waits for it and reports its failure. With --wait, hooks start only when all pods are ready,
+  # so set this to false if a parent chart's pods need the topics to become ready. The Job then also runs after a rollback.
+  hook: true
 
 # A second listener for clients outside Kubernetes, with a Service for each broker and coordinator and one for bootstrapping.
 external:

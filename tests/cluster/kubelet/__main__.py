@@ -22,7 +22,7 @@ from tests.cluster.kubelet.image import read_image
 from tests.cluster.kubelet.kubelet import Kubelet
 from tests.cluster.kubelet.manifests import Manifests, read_manifests, secret_sources
 from tests.cluster.kubelet.sandbox import Loopback, Namespaces, Network
-from tests.cluster.kubelet.story import UPGRADED_PARTITIONS, Entrance, Story
+from tests.cluster.kubelet.story import SHIPPER_PASSWORD, UPGRADED_PARTITIONS, Entrance, Story
 from tests.cluster.kubelet.volumes import Volumes
 from tools.checks.rendering import DEPLOY, KUSTOMIZE, NAMESPACE, render_chart, value_set
 
@@ -51,7 +51,7 @@ async def play(values: str, folder: Path, *, loopback: bool) -> None:
     else:
         paths = {
             mount["mountPath"]
-            for pod in pods
+            for pod in (*pods, *manifests.jobs)
             for container in pod.spec["containers"]
             for mount in container["volumeMounts"]
         }
@@ -60,6 +60,7 @@ async def play(values: str, folder: Path, *, loopback: bool) -> None:
     token = token_hex() if "millstream-admin" in mounted else ""
     secrets = {
         "millstream-admin": {"token": token.encode()},
+        "shipper-password": {"password": SHIPPER_PASSWORD.encode()},
         "millstream-cluster": {"secret": token_hex().encode()},
     }
     requests = requested_certificates(objects)

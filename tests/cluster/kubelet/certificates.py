@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from millstream_server.runtime.network.node_name import named_node
 from tests.cluster.kubelet.manifests import Pod
 from tests.fakes.certificate_authority import Authority
 
@@ -42,8 +43,10 @@ def requested_certificates(objects: Sequence[Mapping[str, Any]]) -> list[Request
             if not ("selfSigned" in issuer if spec.get("isCA") else has_ca):
                 raise ValueError(f"the Certificate {name} has no working Issuer")
         if not spec.get("isCA"):
-            if not {"server auth", "client auth"} <= set(spec.get("usages", ())):
-                raise ValueError(f"the Certificate {name} must be for servers and clients")
+            is_node = named_node(spec["dnsNames"]) is not None
+            needed = {"server auth", "client auth"} if is_node else {"client auth"}
+            if not needed <= set(spec.get("usages", ())):
+                raise ValueError(f"the Certificate {name} needs the usages {sorted(needed)}")
             requests.append(Request(name, spec["dnsNames"], spec["secretName"], "tls"))
     return requests
 

@@ -75,7 +75,9 @@ class Kubelet:
             self._network,
             self._image,
             containers_of=self._containers_of,
-            folder_of=lambda of, name: self._volumes.folder_of(of.name, name, of.volumes[name]),
+            folder_of=lambda of, name: self._volumes.folder_of(
+                of.name, name, of.volumes[name], self.manifests.config_maps
+            ),
             on_end=self.ended.append,
             restarts=restarts,
         )

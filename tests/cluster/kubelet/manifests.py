@@ -1,4 +1,4 @@
-"""What rendered manifests say: Services, ConfigMaps, and the pods of StatefulSets. Pure."""
+"""Reads rendered Services, ConfigMaps, and the pods of StatefulSets and Jobs. Pure."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -157,6 +157,7 @@ class Manifests:
     """All objects of one namespace that make processes run."""
 
     sets: list[StatefulSet] = field(default_factory=list)
+    jobs: list[Pod] = field(default_factory=list)
     services: list[Service] = field(default_factory=list)
     config_maps: dict[str, dict[str, str]] = field(default_factory=dict)
 
@@ -178,6 +179,10 @@ def read_manifests(documents: Iterable[Mapping[str, Any]]) -> Manifests:
                     parallel=spec.get("podManagementPolicy") == "Parallel",
                 )
             )
+        elif item["kind"] == "Job":
+            labels, pod = spec["template"]["metadata"]["labels"], spec["template"]["spec"]
+            volumes = {volume["name"]: volume for volume in pod["volumes"]}
+            found.jobs.append(Pod(name, labels, "", 30, volumes, pod))
         elif item["kind"] == "Service":
             found.services.append(_service(item))
         elif item["kind"] == "ConfigMap":
@@ -192,6 +197,7 @@ def secret_sources(volume: Mapping[str, Any]) -> list[SecretSource]:
     return [
         (source["secret"]["name"], source["secret"].get("items", ()))
         for source in volume.get("projected", {}).get("sources", ())
+        if "secret" in source
     ]
 
 

@@ -21,6 +21,7 @@ from tools.campaigns.faults.notes import read_notes
 TOPIC, PARTITIONS = "orders", 6
 # The value of num.partitions after the upgrade.
 UPGRADED_PARTITIONS = 2
+SHIPPER_PASSWORD = "the password of the declared user"
 _KAFKA_TOPIC = "payments"
 _PORT = 9092
 _PATIENCE_S = 120.0
@@ -72,6 +73,9 @@ class Story:
         )
         self._anonymous.write_text(tls)
         self._properties.write_text(tls + (f"token={token}\n" if token else ""))
+        self._shipper = folder / "shipper.properties"
+        login = f"username=shipper\npassword={SHIPPER_PASSWORD}\n" if token else ""
+        self._shipper.write_text(tls + login)
         self._sets = kubelet.manifests.sets
         is_alone = sum(each.replicas for each in self._sets) == 1
         self._patience_ms = str(_RESTART_MS if is_alone else _FAILOVER_MS)
@@ -80,11 +84,14 @@ class Story:
 
     async def play(self, upgraded: Manifests) -> Mapping[str, Any]:
         """Run all steps, and return the measurements of the load."""
-        await self.start_one_after_another()
+        # Without --wait, Helm starts the Job before any node runs.
+        await asyncio.gather(self.start_one_after_another(), self.provision("otlp-logs created"))
         await self.run_job("topic", "create", TOPIC, "-p", str(PARTITIONS))
         self.start_clients()
         await self.wait_for_acknowledgements(200)
         await self.upgrade(upgraded)
+        await self.provision("otlp-logs is up to date")
+        self.check_permissions()
         await self.move_a_broker()
         if self._certificates is not None:
             await self.renew_certificates(self._certificates)
@@ -102,7 +109,7 @@ class Story:
             raise StoryError(f"{hasty.pod.name} was deleted while it started, and did not end")
         for part in (slice(-1), slice(-1, None)):
             await asyncio.gather(*(self._start(each, each.pods()[part]) for each in self._sets))
-            self._say(f"{len(self._kubelet.pods)} pods are ready")
+            self._say(f"{sum(len(each.pods()[part]) for each in self._sets)} more pods are ready")
 
     async def _start(self, workload: StatefulSet, pods: Sequence[Pod]) -> None:
         """Create pods in the order that the workload's policy demands, until all are ready."""
@@ -111,6 +118,24 @@ class Story:
             if not workload.parallel:
                 await self._kubelet.wait_ready([pod.name], _PATIENCE_S)
         await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
+
+    async def provision(self, expected: str) -> None:
+        """Run the chart's Job, if it has one. The declared user must then be able to write."""
+        for pod in self._kubelet.manifests.jobs:
+            job = self._kubelet.create(pod, restarts=False)
+            if await job.completed() or expected not in job.log("apply"):
+                raise StoryError(f"{pod.name} did not report {expected!r}: {job.log('apply')}")
+            command = ["/bin/sh", "-c", "echo line | millstream produce otlp-logs --timeout 60s"]
+            code, output = await self._run(command, self._entrances[0], self._shipper)
+            if code:
+                raise StoryError(f"the declared topic accepts no logs: {output}")
+            self._say(expected)
+
+    def check_permissions(self) -> None:
+        """No node may warn of the permissions of the chart's volumes and Secrets."""
+        for pod in self._pods():
+            if "every local account" in (log := self._kubelet.pods[pod.name].log("millstream")):
+                raise StoryError(f"{pod.name} warns of its files: {log}")
 
     async def run_job(self, *words: str) -> str:
         """Run a ``millstream`` command in the same namespace, and return its output."""

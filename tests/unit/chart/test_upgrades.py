@@ -6,17 +6,24 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
+from millstream_server.node.config import NodeConfig
+from tests.cluster.kubelet.manifests import read_manifests
 from tools.checks.rendering import NAMESPACE, CheckError, render_chart
 
 TLS = "tls.enabled=true,tls.existingSecret=keys"
 AUTH = f"{TLS},auth.enabled=true,auth.adminTokenSecret=admin"
 AUDITED = f"{AUTH},auth.authentication=optional,auth.authorization=audit"
 EXTERNAL = "external.enabled=true,external.loadBalancer.domain=example.com"
+RETENTION = r"settings.log\.retention\.ms"
+DEFAULT_MS = NodeConfig.model_fields["log_retention_ms"].default
 
 # The resources of the default values, by the path of their API group.
 RESOURCES = {
     "/api/v1": {
         "configmaps": "ConfigMap",
+        "persistentvolumeclaims": "PersistentVolumeClaim",
+        "pods": "Pod",
+        "secrets": "Secret",
         "services": "Service",
         "serviceaccounts": "ServiceAccount",
     },
@@ -70,6 +77,16 @@ def upgrade(tmp_path, monkeypatch):
 
     def render(before, after, *, release="millstream", deleted_kind=None):
         installed = render_chart("--set", before)
+        installed += [
+            {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "metadata": {"name": f"{claim}-{pod.name}"},
+            }
+            for workload in read_manifests(installed).sets
+            for pod in workload.pods()
+            for claim in workload.claims
+        ]
         served.update(responses([item for item in installed if item["kind"] != deleted_kind]))
         options = (
             "--is-upgrade",
@@ -103,14 +120,23 @@ def upgrade(tmp_path, monkeypatch):
         ("clusterId=old", "clusterId=new", "belong to the cluster old"),
         ("shape=single", "shape=single,fullnameOverride=new", "would start with empty volumes"),
         ("node.replicas=4", "node.replicas=3", "broker decommission"),
-        ("tls.enabled=false", "tls.enabled=true,tls.existingSecret=keys", "Stop the cluster"),
+        ("tls.enabled=false", "tls.enabled=true", "needs cert-manager"),
+        ("tls.enabled=false", TLS, "Create the Secret keys first"),
+        (TLS, "maintenance.allowWeakerAuth=true", "Stop the cluster"),
+        ("node.storage.size=1Ti", "shape=combined", "cannot shrink"),
+        ("shape=combined", "node.storage.size=1Ti,image.tag=newer", "an upgrade of its own"),
+        (f"{RETENTION}={DEFAULT_MS + 1}", "image.tag=newer", "drop the setting log.retention.ms"),
+        (f"node.{RETENTION}=-1", "image.tag=newer", "drop the setting log.retention.ms=-1"),
+        (r"settings.offsets\.retention\.minutes=10081", "image.tag=newer", "drop the setting"),
         ("shape=combined", "node.storage.className=fast", "existing volumes keep their class"),
         ("shape=combined", "node.storage.size=1Ti", "--cascade=orphan"),
     ],
 )
 def test_a_change_that_would_harm_the_cluster_is_rejected(upgrade, before, after, message):
-    with pytest.raises(CheckError, match=message):
+    with pytest.raises(CheckError, match=message) as raised:
         upgrade(before, after)
+    is_last_obstacle = message in ("Stop the cluster", "--cascade=orphan")
+    assert ("kubectl delete" in str(raised.value)) == is_last_obstacle
 
 
 @pytest.mark.parametrize(
@@ -120,6 +146,8 @@ def test_a_change_that_would_harm_the_cluster_is_rejected(upgrade, before, after
         ("node.replicas=4", "node.replicas=3,maintenance.allowScaleDown=true"),
         ("node.storage.size=1Ti", "node.storage.size=1024Gi"),
         ("shape=separate", "shape=separate,coordinator.replicas=1"),
+        (f"{RETENTION}={DEFAULT_MS}", "image.tag=newer"),
+        (f"{RETENTION}=-1", f"node.{RETENTION}=1000"),
         (TLS, AUDITED),
         (AUDITED, AUTH),
         (AUTH, f"{AUTH},{EXTERNAL}"),
@@ -157,9 +185,20 @@ def test_an_upgrade_that_weakens_auth_is_rejected(upgrade, before, after, change
         upgrade(before, after)
 
 
-def test_weaker_auth_is_rejected_after_the_stateful_sets_were_deleted(upgrade):
-    with pytest.raises(CheckError, match=r"auth\.authentication from required to off"):
-        upgrade(AUTH, "node.storage.size=1Ti", deleted_kind="StatefulSet")
+@pytest.mark.parametrize(
+    ("before", "message"),
+    [
+        (AUTH, "auth.authentication from required to off"),
+        ("node.replicas=11", "from 11 to 3 brokers"),
+        ("node.storage.className=fast", "existing volumes keep their class"),
+        (f"{RETENTION}=-1", "drop the setting"),
+    ],
+)
+def test_a_forgotten_value_is_rejected_after_the_stateful_sets_were_deleted(
+    upgrade, before, message
+):
+    with pytest.raises(CheckError, match=message):
+        upgrade(before, "node.storage.size=1Ti", deleted_kind="StatefulSet")
 
 
 def test_another_release_in_the_namespace_may_have_another_shape(upgrade):

@@ -9,13 +9,15 @@ import pytest
 import yaml
 
 from tests.cluster.kubelet.certificates import requested_certificates
-from tests.cluster.kubelet.manifests import read_manifests
+from tests.cluster.kubelet.manifests import read_manifests, secret_sources
 from tools.checks.pod_rules import check_pods, containers_of, started
 from tools.checks.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render_chart, value_set
 
 AUTH = "auth.enabled=true,auth.adminTokenSecret=admin"
 BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"
 NODE_PORT = "external.enabled=true,external.type=NodePort"
+TOPIC = "provisioning.topics[0].name=logs"
+USER = "provisioning.users[0].name=ann,provisioning.users[0].passwordSecret"
 PLAIN_NODE_PORT = f"{NODE_PORT},external.tls.enabled=false,external.allowInsecure=true"
 
 
@@ -33,6 +35,12 @@ def templates(values):
     [
         ("replicaCount=3", "replicaCount"),
         ("enabled=false", "condition: millstream.enabled"),
+        (f"{TOPIC},provisioning.topics[1].name=logs", "declares logs more than once"),
+        (f"{TOPIC},provisioning.topics[0].replicationFactor=4", "the number of brokers"),
+        (f"{TOPIC},provisioning.topics[0].settings.retention.ms=1", "Escape the dots"),
+        (f"{TOPIC},tls.enabled=true,auth.enabled=true,auth.superUsers={{User:a}}", "admin token"),
+        (f"{USER}=ann", "no effect without auth.enabled"),
+        (f"{USER}=Hunter2!", "not the password itself"),
         ("tls.enable=true", "enable"),
         ("shape=separate,coordinator.storage.size=1Gi", "storage"),
         ("shape=separate,metadata.replicas=2", "replicas"),
@@ -294,6 +302,17 @@ def test_the_pod_monitor_leaves_the_label_cluster_to_prometheus():
     objects = render_chart("--set", "monitoring.podMonitor.enabled=true")
     [endpoint] = of_kind(objects, "PodMonitor")["millstream"]["spec"]["podMetricsEndpoints"]
     assert [rule["targetLabel"] for rule in endpoint["relabelings"]] == ["millstream_cluster"]
+
+
+def test_declaring_a_topic_restarts_no_pod():
+    assert templates(f"tls.enabled=true,{TOPIC}") == templates("tls.enabled=true")
+
+
+def test_the_job_gets_a_required_client_certificate_but_no_key_of_a_node():
+    values = f"{TOPIC},tls.enabled=true,tls.existingSecret=keys"
+    [job] = read_manifests(render_chart("--set", values)).jobs
+    [(_, items)] = secret_sources(job.volumes["provisioning"])
+    assert [item["key"] for item in items] == ["ca.crt", "provisioning.crt", "provisioning.key"]
 
 
 def test_the_chart_has_every_dashboard():

@@ -74,7 +74,7 @@ def test_certificates_have_the_names_that_the_overlay_documents():
 def test_a_renewed_secret_reaches_the_folder_that_is_mounted(tmp_path: Path):
     volumes = Volumes(tmp_path, {"keys": {"a": b"1", "b": b"1"}})
     source = {"secret": {"secretName": "keys", "items": [{"key": "a", "path": "a.pem"}]}}
-    folder = volumes.folder_of("pod", "tls", source)
+    folder = volumes.folder_of("pod", "tls", source, {})
     opened = (folder / "a.pem").open("rb")
     volumes.renew({"keys": {"a": b"2", "b": b"2"}})
     assert (folder / "a.pem").read_bytes() == b"2"
@@ -86,7 +86,7 @@ def test_a_renewed_secret_reaches_the_folder_that_is_mounted(tmp_path: Path):
 def test_only_claims_outlive_a_pod(tmp_path: Path):
     volumes = Volumes(tmp_path, {})
     claim, empty = {"claim": "data"}, {"emptyDir": {}}
-    assert volumes.folder_of("p", "data", claim) == volumes.folder_of("p", "data", claim)
-    assert volumes.folder_of("p", "tmp", empty) != volumes.folder_of("p", "tmp", empty)
+    assert volumes.folder_of("p", "data", claim, {}) == volumes.folder_of("p", "data", claim, {})
+    assert volumes.folder_of("p", "tmp", empty, {}) != volumes.folder_of("p", "tmp", empty, {})
     with pytest.raises(ValueError, match="not played"):
-        volumes.folder_of("p", "host", {"hostPath": {"path": "/"}})
+        volumes.folder_of("p", "host", {"hostPath": {"path": "/"}}, {})

@@ -13,3 +13,10 @@ external:
   enabled: true
   loadBalancer:
     domain: logs.example.com
+provisioning:
+  topics:
+    - {name: otlp-logs, partitions: 2, settings: {retention.ms: 2592000000}}
+  users:
+    - {name: shipper, passwordSecret: shipper-password}
+  acls:
+    - {user: shipper, operations: [write], topics: [otlp-logs]}

@@ -76,3 +76,7 @@ podLabels: {team: platform}
 podAnnotations: {example.com/owner: platform}
 serviceAccount:
   annotations: {example.com/role: millstream}
+provisioning:
+  topics:
+    - {name: otlp-logs, partitions: 2, settings: {retention.ms: 2592000000}}
+  hook: false

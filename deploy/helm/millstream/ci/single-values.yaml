@@ -13,3 +13,6 @@ external:
 node:
   storage:
     size: 8Gi
+provisioning:
+  topics:
+    - {name: otlp-logs, partitions: 2, settings: {retention.ms: 2592000000}}

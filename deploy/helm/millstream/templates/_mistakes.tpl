@@ -6,6 +6,9 @@ remedy, and would print a secret.
 {{- $values := .Values -}}
 
 {{- include "millstream.settingMistakes" (list "settings" "" $values.settings) }}
+{{- range $index, $topic := ($values.provisioning).topics }}
+  {{- include "millstream.settingMistakes" (list (printf "provisioning.topics[%d].settings" $index) "" .settings) }}
+{{- end }}
 {{- range $workload := include "millstream.workloads" . | fromJsonArray }}
   {{- include "millstream.settingMistakes" (list (printf "%s.settings" .component) "" .settings) }}
   {{- if .storage }}
@@ -38,12 +41,17 @@ remedy, and would print a secret.
 auth.authentication must be required or optional. To turn authentication off, remove it and set auth.enabled=false.
 {{- end }}
 
-{{- range $name, $key := dict "adminTokenSecret" "token" "clusterSecret" "secret" }}
-  {{- with get $values.auth $name }}
+{{- $secrets := dict "auth.adminTokenSecret" (list "token" $values.auth.adminTokenSecret) "auth.clusterSecret" (list "secret" $values.auth.clusterSecret) }}
+{{- range $index, $user := ($values.provisioning).users }}
+  {{- $_ := set $secrets (printf "provisioning.users[%d].passwordSecret" $index) (list "password" .passwordSecret) }}
+{{- end }}
+{{- range $name, $secret := $secrets }}
+  {{- $key := first $secret }}
+  {{- with last $secret }}
     {{- $isName := regexMatch `^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$` . }}
     {{- /* A secret has at least 32 characters. Hexadecimal digits and UUIDs would be valid names. */}}
     {{- if or (not $isName) (regexMatch "^([a-z0-9]{32,}|[0-9a-f-]{32,})$" .) }}
-auth.{{ $name }} takes the name of a Secret, not the {{ $key }} itself. Run `kubectl create secret generic NAME --namespace {{ $.Release.Namespace }} --from-file={{ $key }}=FILE`, and set auth.{{ $name }}=NAME, with a name such as millstream-{{ $key }}.
+{{ $name }} takes the name of a Secret, not the {{ $key }} itself. Run `kubectl create secret generic NAME --namespace {{ $.Release.Namespace }} --from-file={{ $key }}=FILE`, and set {{ $name }}=NAME, with a name such as millstream-{{ $key }}.
     {{- end }}
   {{- end }}
 {{- end }}

@@ -94,6 +94,9 @@ Without TLS, clients inside Kubernetes cannot log in. Set tls.enabled=true or au
   {{- end }}
 {{- end }}
 
+{{- if include "millstream.declaration" . }}
+  {{- include "millstream.provisioningProblems" . }}
+{{- end }}
 {{- if and $values.console.origins (not $values.console.enabled) }}
 console.origins has no effect without console.enabled=true.
 {{- end }}
@@ -175,71 +178,6 @@ Without TLS, external clients cannot log in. Set external.tls.enabled=true or au
   {{- $identifies := or (eq $authentication "required") (eq (include "millstream.externalClientAuth" $) "required") }}
   {{- if not (or .allowInsecure (and .tls.enabled $identifies)) }}
 The external listener must use TLS, and require credentials or client certificates. On a trusted network, set external.allowInsecure=true.
-  {{- end }}
-{{- end }}
-{{- end -}}
-
-{{/*
-The modes that are weaker than those of the installed release, one line for each. Takes (list ROOT INSTALLED_MODES).
-A listener that is added or removed has nothing to compare.
-*/}}
-{{- define "millstream.weakerModes" -}}
-{{- $modes := include "millstream.authModes" (first .) | fromJson -}}
-{{- $strength := dict "off" 0 "optional" 1 "audit" 1 "required" 2 "enforce" 2 -}}
-{{- /* Clients need no certificate on a listener that requires them to authenticate. */ -}}
-{{- $replacedBy := dict "tls.clientAuth" "auth.authentication" "external.tls.clientAuth" "external.authentication" -}}
-{{- range $name, $installed := last . }}
-  {{- with get $modes $name }}
-    {{- if and (lt (get $strength .) (get $strength $installed)) (ne (get $modes (get $replacedBy $name)) "required") }}
-These values weaken {{ $name }} from {{ $installed }} to {{ . }}.
-    {{- end }}
-  {{- end }}
-{{- end }}
-{{- end -}}
-
-{{/* The changes that would harm the installed cluster, one line for each. `helm template` finds no objects, and so no problems. */}}
-{{- define "millstream.upgradeProblems" -}}
-{{- $name := printf "%s-identity" (include "millstream.fullname" .) -}}
-{{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
-  {{- $isOwn := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name }}
-  {{- if and $isOwn .immutable (dig "data" "MILLSTREAM_CONTROLLER__QUORUM__VOTERS" "" .) }}
-    {{- $voters := .data.MILLSTREAM_CONTROLLER__QUORUM__VOTERS }}
-    {{- $restart := printf "To start again without the data, uninstall the release, and delete its volume claims and the ConfigMap %s." .metadata.name }}
-    {{- if ne .metadata.name $name }}
-fullnameOverride cannot be changed, because the renamed pods would start with empty volumes. {{ $restart }}
-    {{- else if ne $voters (include "millstream.voters" $) }}
-The shape and the number of metadata nodes cannot be changed. The volumes of this release belong to the voters {{ $voters }}. {{ $restart }}
-    {{- else if ne .data.MILLSTREAM_CLUSTER__ID (include "millstream.clusterId" $) }}
-clusterId cannot be changed. The volumes of this release belong to the cluster {{ .data.MILLSTREAM_CLUSTER__ID }}. {{ $restart }}
-    {{- end }}
-    {{- $weaker := include "millstream.weakerModes" (list $ (dig "metadata" "annotations" "millstream/auth-modes" "{}" . | fromJson)) }}
-    {{- if and $weaker (not $.Values.maintenance.allowWeakerAuth) }}
-      {{- $weaker }}
-An upgrade with --set or --values drops the earlier values, such as auth.enabled. Pass all of them again, or add --reuse-values. To weaken authentication or authorization on purpose, set maintenance.allowWeakerAuth=true.
-    {{- end }}
-  {{- end }}
-{{- end }}
-{{- range $workload := include "millstream.workloads" . | fromJsonArray }}
-  {{- with (lookup "apps/v1" "StatefulSet" $.Release.Namespace .name).spec }}
-    {{- if and (has "broker" $workload.roles) (lt (int $workload.replicas) (int .replicas)) (not $.Values.maintenance.allowScaleDown) }}
-Going from {{ .replicas }} to {{ $workload.replicas }} brokers loses the replicas on the last pods. Run `millstream broker decommission` for them, and then set maintenance.allowScaleDown=true.
-    {{- end }}
-    {{- $hasTls := false }}
-    {{- range .template.spec.volumes }}
-      {{- $hasTls = or $hasTls (eq .name "tls") }}
-    {{- end }}
-    {{- if ne $hasTls $.Values.tls.enabled }}
-A rolling update cannot change tls.enabled, because nodes with and without TLS cannot connect. Stop the cluster first with `kubectl delete statefulset --namespace {{ $.Release.Namespace }} --selector app.kubernetes.io/instance={{ $.Release.Name }} --cascade=foreground`, which keeps its data.
-    {{- end }}
-    {{- range .volumeClaimTemplates }}
-      {{- if ne (.spec.storageClassName | default "") ($workload.storage.className | default "") }}
-{{ $workload.component }}.storage.className cannot be changed, because existing volumes keep their class.
-      {{- end }}
-      {{- /* Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}
-      {{- if ne (include "millstream.quantity" .spec.resources.requests.storage) (include "millstream.quantity" $workload.storage.size) }}
-Kubernetes cannot change {{ $workload.component }}.storage.size in a StatefulSet. Expand each volume claim, run `kubectl delete statefulset --namespace {{ $.Release.Namespace }} {{ $workload.name }} --cascade=orphan`, which keeps the pods running, and upgrade again.
-      {{- end }}
-    {{- end }}
   {{- end }}
 {{- end }}
 {{- end -}}

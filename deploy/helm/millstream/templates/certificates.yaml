@@ -3,6 +3,12 @@
 {{- $manager := .Values.tls.certManager }}
 {{- $external := .Values.external }}
 {{- $servesOutside := and $external.enabled $external.tls.enabled (not $external.tls.existingSecret) }}
+{{- $issuance := dict
+  "duration" $manager.duration
+  "renewBefore" $manager.renewBefore
+  "privateKey" (dict "algorithm" "ECDSA" "size" 256 "rotationPolicy" "Always")
+  "issuerRef" ($manager.issuerRef | default (dict "name" (printf "%s-ca" $name)))
+}}
 {{- if not $manager.issuerRef }}
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -76,14 +82,20 @@ spec:
     {{- toYaml . | nindent 4 }}
   {{- end }}
   usages: ["digital signature", "server auth", "client auth"]
-  duration: {{ $manager.duration }}
-  renewBefore: {{ $manager.renewBefore }}
-  privateKey:
-    algorithm: ECDSA
-    size: 256
-    rotationPolicy: Always
-  issuerRef:
-    {{- $manager.issuerRef | default (dict "name" (printf "%s-ca" $name)) | toYaml | nindent 4 }}
+  {{- toYaml $issuance | nindent 2 }}
 {{- end }}
+{{- end }}
+{{- if include "millstream.declaration" . }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  {{- include "millstream.metadata" (list . (printf "%s-provisioning" $name)) | nindent 2 }}
+spec:
+  secretName: {{ $name }}-provisioning-tls
+  commonName: {{ $name }}-provisioning
+  dnsNames: [{{ $name }}-provisioning]
+  usages: ["digital signature", "client auth"]
+  {{- toYaml $issuance | nindent 2 }}
 {{- end }}
 {{- end }}

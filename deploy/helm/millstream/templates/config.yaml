@@ -20,8 +20,10 @@ metadata:
   {{- include "millstream.metadata" (list . (printf "%s-identity" $name)) | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep
-    {{- /* The next upgrade compares these modes. They are kept here because some procedures delete the StatefulSets first. */}}
+    {{- /* The next upgrade compares these. They are kept here because some procedures delete the StatefulSets first. */}}
     millstream/auth-modes: {{ include "millstream.authModes" . | quote }}
+    millstream/storage: {{ include "millstream.storage" . | quote }}
+    millstream/checksum-without-storage: {{ include "millstream.checksumWithoutStorage" . | quote }}
 immutable: true
 data:
   MILLSTREAM_CLUSTER__ID: {{ include "millstream.clusterId" . | quote }}

@@ -3,6 +3,12 @@
 {{- if not $problems -}}
 {{- $problems = printf "%s%s" (include "millstream.valueProblems" .) (include "millstream.upgradeProblems" .) -}}
 {{- end -}}
+{{- /* The user is told to delete a StatefulSet only if the upgrade can succeed afterwards. */ -}}
+{{- if not $problems -}}
+{{- with include "millstream.manualSteps" . -}}
+{{- $problems = include "millstream.missingPrerequisites" $ | default . -}}
+{{- end -}}
+{{- end -}}
 {{- with splitList "\n" $problems | compact | uniq -}}
 {{- fail (printf "\n- %s" (join "\n- " .)) -}}
 {{- end -}}

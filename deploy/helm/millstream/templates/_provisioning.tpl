@@ -1,0 +1,52 @@
+{{/* The file for `millstream cluster apply`, as JSON. Empty if the values declare nothing. */}}
+{{- define "millstream.declaration" -}}
+{{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
+{{- with .Values.provisioning -}}
+  {{- if or .topics .users .acls -}}
+    {{- $users := list -}}
+    {{- range $index, $user := .users -}}
+      {{- $users = append $users (dict "name" .name "passwordFile" (printf "password-%d" $index)) -}}
+    {{- end -}}
+    {{- toPrettyJson (dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if the Job logs in with the admin token. */}}
+{{- define "millstream.provisioningLogsIn" -}}
+{{- if and .Values.auth.adminTokenSecret (or .Values.tls.enabled .Values.auth.allowPlaintextCredentials) }}true{{ end -}}
+{{- end -}}
+
+{{/* The declarations that the Job could not apply, one line for each. */}}
+{{- define "millstream.provisioningProblems" -}}
+{{- $auth := .Values.auth -}}
+{{- $brokers := (include "millstream.workloadWith" (list . "broker") | fromJson).replicas -}}
+{{- with .Values.provisioning }}
+  {{- if not $auth.enabled }}
+    {{- if or .users .acls }}
+provisioning.users and provisioning.acls have no effect without auth.enabled=true.
+    {{- end }}
+  {{- else if and (not (include "millstream.provisioningLogsIn" $)) (or .users (eq $auth.authentication "required") (eq $auth.authorization "enforce")) }}
+provisioning logs in with the admin token. Set auth.adminTokenSecret, and tls.enabled=true or auth.allowPlaintextCredentials=true.
+  {{- end }}
+  {{- range $kind, $entries := pick . "topics" "users" }}
+    {{- $names := list }}
+    {{- range $entries }}
+      {{- if has .name $names }}
+provisioning.{{ $kind }} declares {{ .name }} more than once.
+      {{- end }}
+      {{- $names = append $names .name }}
+    {{- end }}
+  {{- end }}
+  {{- range .topics }}
+    {{- if gt (int .replicationFactor) (int $brokers) }}
+The replicationFactor of the topic {{ .name }} is higher than the number of brokers, which is {{ $brokers }}.
+    {{- end }}
+  {{- end }}
+  {{- range .acls }}
+    {{- if not (or .topics .groups .transactionalIds .cluster) }}
+An ACL of {{ .user }} in provisioning.acls needs topics, groups, transactionalIds or cluster.
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,124 @@
+{{- with $declaration := include "millstream.declaration" . }}
+{{- $values := $.Values }}
+{{- $prefix := include "millstream.fullname" $ }}
+{{- $name := printf "%s-provisioning" $prefix }}
+{{- $component := dict "app.kubernetes.io/component" "provisioning" }}
+{{- $folder := "/etc/millstream/provisioning" }}
+{{- $isHook := dig "hook" true $values.provisioning }}
+{{- $ownSecret := $values.tls.existingSecret }}
+{{- $hasCertificate := or (not $ownSecret) (eq (get (include "millstream.authModes" $ | fromJson) "tls.clientAuth") "required") }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "millstream.metadata" (list $ $name $component) | nindent 2 }}
+data:
+  declaration.json: |
+    {{- $declaration | nindent 4 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- if $isHook }}
+  {{- include "millstream.metadata" (list $ $name $component) | nindent 2 }}
+  annotations:
+    {{- /* It does not run after a rollback, because an earlier, shorter retention would delete records. */}}
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation
+  {{- else }}
+  {{- /* Kubernetes can neither change a Job nor run it again, so each revision needs a new name. */}}
+  {{- $revision := print $.Release.Revision (include "millstream.checksumWithoutStorage" $) | sha256sum | trunc 8 }}
+  {{- include "millstream.metadata" (list $ (printf "%s-%s" $name $revision) $component) | nindent 2 }}
+  {{- end }}
+spec:
+  backoffLimit: 3
+  {{- if $isHook }}
+  {{- /* `helm uninstall` does not delete hooks. The log stays available for a day. */}}
+  ttlSecondsAfterFinished: 86400
+  {{- end }}
+  template:
+    metadata:
+      labels:
+        {{- merge (include "millstream.selector" $ | fromYaml) $component $values.podLabels | toYaml | nindent 8 }}
+      {{- with $values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      restartPolicy: Never
+      serviceAccountName: {{ include "millstream.serviceAccount" $ | quote }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      {{- $inherited := dict "securityContext" $values.podSecurityContext "affinity" (pick $values.affinity "nodeAffinity") }}
+      {{- range $key, $value := merge $inherited (pick $values.AsMap "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName") }}
+      {{- if $value }}
+      {{- toYaml (dict $key $value) | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      containers:
+        - name: apply
+          image: {{ include "millstream.image" $ | quote }}
+          {{- with $values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
+          args:
+            - cluster
+            - apply
+            - {{ $folder }}/declaration.json
+            - --bootstrap-servers={{ $prefix }}.{{ $.Release.Namespace }}.svc:9092
+            - --timeout=5m
+            {{- if $values.tls.enabled }}
+            - -Xsecurity.protocol=SSL
+            - -Xssl.ca.location={{ $folder }}/ca.crt
+            {{- if $hasCertificate }}
+            - -Xssl.certificate.location={{ $folder }}/tls.crt
+            - -Xssl.key.location={{ $folder }}/tls.key
+            {{- end }}
+            {{- else if $values.auth.allowPlaintextCredentials }}
+            - -Xplaintext.credentials.allow=true
+            {{- end }}
+            {{- if include "millstream.provisioningLogsIn" $ }}
+            - --token-file={{ $folder }}/token
+            {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          {{- with $values.securityContext }}
+          securityContext:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          resources:
+            requests: {cpu: 100m, memory: 128Mi}
+            limits: {cpu: 500m, memory: 256Mi}
+          volumeMounts:
+            - name: provisioning
+              mountPath: {{ $folder }}
+              readOnly: true
+      volumes:
+        - name: provisioning
+          projected:
+            defaultMode: 288
+            sources:
+              - configMap:
+                  name: {{ $name }}
+              {{- if $values.tls.enabled }}
+              - secret:
+                  name: {{ $ownSecret | default (printf "%s-tls" $name) | quote }}
+                  items:
+                    - {key: ca.crt, path: ca.crt}
+                    {{- if $hasCertificate }}
+                    {{- $stem := empty $ownSecret | ternary "tls" "provisioning" }}
+                    - {key: {{ $stem }}.crt, path: tls.crt}
+                    - {key: {{ $stem }}.key, path: tls.key}
+                    {{- end }}
+              {{- end }}
+              {{- if include "millstream.provisioningLogsIn" $ }}
+              - secret:
+                  name: {{ quote $values.auth.adminTokenSecret }}
+                  items:
+                    - {key: token, path: token}
+              {{- end }}
+              {{- range $index, $user := $values.provisioning.users }}
+              - secret:
+                  name: {{ quote .passwordSecret }}
+                  items:
+                    - {key: password, path: password-{{ $index }}}
+              {{- end }}
+{{- end }}
