@@ -88,6 +88,10 @@ test: setup ## Run the test suite: WORKERS
 test-campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
 	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tests/cluster tests/simulation
 
+.PHONY: test-helm
+test-helm: setup ## Install, upgrade and roll back the Helm chart on a temporary Kubernetes API server
+	@$(BIN)/python -m pytest tests/helm
+
 .PHONY: conformance
 conformance: setup ## Run the same scenarios for every SDK, and print their table
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py

@@ -1,0 +1,166 @@
+"""Installs, upgrades and rolls back the chart on a real API server. Run with ``make test-helm``."""
+
+import json
+import re
+import secrets
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.helm.control_plane import control_plane, kubectl, wait_until
+from tools.checks.rendering import CHART, CheckError, helm, render_chart, value_set
+
+NODES = "statefulset/millstream-node"
+TOPIC = "provisioning.topics[0].name=logs"
+
+
+class Release:
+    """A release in a new namespace that enforces the strictest Pod Security Standard."""
+
+    def __init__(self, kubeconfig):
+        self._kubeconfig = kubeconfig
+        self._namespace = f"test-{secrets.token_hex(4)}"
+        self.kubectl("create", "namespace", self._namespace)
+        standard = "pod-security.kubernetes.io/enforce=restricted"
+        self.kubectl("label", "namespace", self._namespace, standard)
+
+    def kubectl(self, *words, check=True):
+        return kubectl(self._kubeconfig, "--namespace", self._namespace, *words, check=check)
+
+    def helm(self, verb, *words):
+        words = (verb, "millstream", *words, "--namespace", self._namespace)
+        return helm(*words, kubeconfig=self._kubeconfig)
+
+    def apply(self, values, *options):
+        self.helm("upgrade", CHART, "--install", "--set", values, *options)
+
+    def rejection(self, values, *options):
+        with pytest.raises(CheckError) as raised:
+            self.apply(values, *options)
+        return str(raised.value)
+
+    def follow_advice(self, values, *options):
+        """Run the command that the chart's error names."""
+        [command] = re.findall("`kubectl (delete .*?)`", self.rejection(values, *options))
+        self.kubectl(*command.split())
+
+    def get(self, name):
+        return json.loads(self.kubectl("get", name, "--output=json"))
+
+    def uids(self, kind):
+        return {item["metadata"]["uid"] for item in self.get(kind)["items"]}
+
+    def wait_for_pods(self, count):
+        wait_until(lambda: len(self.uids("pods")) == count, f"{count} pods")
+
+    def apply_and_wait(self, values, *options):
+        """Run Helm with --wait, and report the status of new pods as a kubelet would."""
+        ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+
+        def report():
+            for pod in self.kubectl(
+                "get", "pods", "-oname", "--field-selector=status.phase=Pending"
+            ).split():
+                status = {"phase": "Succeeded"} if "provisioning" in pod else ready
+                patch = json.dumps({"status": status})
+                self.kubectl("patch", pod, "--subresource=status", "--patch", patch, check=False)
+            return applied.done()
+
+        with ThreadPoolExecutor() as pool:
+            applied = pool.submit(self.apply, values, "--wait", *options)
+            wait_until(report, "Helm")
+        applied.result()
+
+
+@pytest.fixture(scope="module")
+def kubeconfig(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("kubernetes")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KUBECACHEDIR", str(folder / "cache"))
+        with control_plane(folder) as path:
+            yield path
+
+
+@pytest.fixture
+def release(kubeconfig):
+    return Release(kubeconfig)
+
+
+@pytest.mark.parametrize(("name", "pods"), [("single", 2), ("separate-secure", 6)])
+def test_kubernetes_admits_the_first_pods_and_the_job(release, name, pods):
+    release.apply("provisioning.hook=false", "--values", value_set(name))
+    release.wait_for_pods(pods)
+
+
+def test_the_api_server_adds_only_a_status_to_the_claim_template(release):
+    release.apply("")
+    [rendered] = [item for item in render_chart() if item["kind"] == "StatefulSet"]
+    [live] = release.get(NODES)["spec"]["volumeClaimTemplates"]
+    del live["status"]
+    live["metadata"].pop("creationTimestamp", None)
+    assert [live] == rendered["spec"]["volumeClaimTemplates"]
+
+
+def test_a_resize_keeps_all_brokers_running(release):
+    release.apply(r"node.replicas=5,image.tag=1234567,settings.log\.retention\.ms=7776000000")
+    release.wait_for_pods(5)
+    pods = release.uids("pods")
+    release.follow_advice("node.storage.size=128Gi", "--reuse-values")
+    rejection = release.rejection("node.storage.size=128Gi")
+    assert "from 5 to 3 brokers" in rejection
+    assert "drop the setting log.retention.ms=7776000000" in rejection
+    release.apply_and_wait("node.storage.size=128Gi", "--reuse-values")
+    assert release.uids("pods") == pods
+
+
+def test_a_bad_image_can_be_rolled_back_after_a_resize(release):
+    release.apply("image.tag=good")
+    release.wait_for_pods(3)
+    release.follow_advice("node.storage.size=128Gi", "--reuse-values")
+    assert "an upgrade of its own" in release.rejection("node.storage.size=128Gi,image.tag=bad")
+    release.apply("node.storage.size=128Gi", "--reuse-values")
+    release.apply("image.tag=bad", "--reuse-values")
+    release.helm("rollback")
+    [container] = release.get(NODES)["spec"]["template"]["spec"]["containers"]
+    assert container["image"] == "millstream:good"
+    # The manual's way to a revision before the resize.
+    release.kubectl("delete", NODES, "--cascade=orphan")
+    release.helm("rollback", "1")
+    assert release.get(NODES)["spec"]["replicas"] == 3
+
+
+def test_a_new_installation_must_keep_the_brokers_whose_volumes_remain(release):
+    release.apply("node.replicas=4")
+    release.wait_for_pods(4)
+    release.helm("uninstall")
+    assert "from 4 to 3 brokers" in release.rejection("")
+    release.apply("node.replicas=4")
+
+
+def test_the_cluster_is_stopped_for_tls_only_when_it_can_start_again(release):
+    release.apply("shape=single")
+    release.wait_for_pods(1)
+    values = "shape=single,tls.enabled=true"
+    rejection = release.rejection(values)
+    assert "needs cert-manager" in rejection
+    assert "kubectl delete" not in rejection
+    values += ",tls.existingSecret=keys"
+    keys = ("ca.crt", "millstream-node-0.crt", "millstream-node-0.key")
+    release.kubectl(
+        "create", "secret", "generic", "keys", *(f"--from-literal={key}=x" for key in keys)
+    )
+    # A pod without its StatefulSet still uses plaintext.
+    release.kubectl("delete", NODES, "--cascade=orphan")
+    release.follow_advice(values)
+    release.apply(values)
+
+
+@pytest.mark.parametrize("hook", ["true", "false"])
+def test_each_installation_and_upgrade_with_wait_starts_a_new_job(release, hook):
+    jobs = set()
+    for _ in range(2):
+        release.apply_and_wait(f"{TOPIC},provisioning.hook={hook}")
+        [job] = release.get("jobs")["items"]
+        assert hook == "false" or job["status"]["succeeded"] == 1
+        jobs.add(job["metadata"]["uid"])
+    assert len(jobs) == 2
