@@ -11,6 +11,8 @@ from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
 
 JSON = b"application/json"
+# Without this header, nginx holds back the messages of a stream until its buffer is full.
+_UNBUFFERED = (b"x-accel-buffering", b"no")
 
 
 def respond_whole(
@@ -58,7 +60,7 @@ class Response:
         if self._in_envelopes and not self._begun:
             self._begun = True
             content_type = (b"content-type", self._protocol.content_type)
-            self._exchange.respond(200, [*self._fields, content_type])
+            self._exchange.respond(200, [*self._fields, content_type, _UNBUFFERED])
 
     async def send(self, message: bytes) -> None:
         """Send a message, after ``begin``; waits while the client does not read."""
