@@ -204,6 +204,19 @@ tests:
       - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDescriptorsLow"}', value: 1}]}
       - {eval_time: 16m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamOtlpLogsRejected, for one record and for one export
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_otlp_rejected_records_total{cluster="a",instance="one"}', values: "0x2 1x30"}
+      - {series: 'millstream_otlp_rejected_exports_total{cluster="a",instance="one"}', values: "0x16 1x15"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: *firing, exp_samples: []}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamOtlpLogsRejected"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}
+      - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamOtlpLogsRejected"}', value: 1}]}
+
   - name: MillstreamJwksUnavailable, but not for a short outage
     interval: 1m
     input_series:

@@ -201,3 +201,28 @@ def test_a_node_without_the_broker_role_names_the_variable_for_each_signal() -> 
                 assert failed.value.code() is grpc.StatusCode.UNIMPLEMENTED
                 signal = path.removeprefix("/v1/").upper()
                 assert f"OTEL_EXPORTER_OTLP_{signal}_ENDPOINT" in failed.value.details()
+
+
+@pytest.mark.parametrize("kind", [PROTOBUF, JSON, "grpc"])
+def test_lost_lines_are_counted_once_in_the_metrics(cluster: Cluster, kind: str) -> None:
+    address, topic, large = cluster.bootstrap_servers, f"lost-{kind[-4:]}", "x" * 2_000
+    create(cluster, topic, {"max.message.bytes": "1024"})
+    value_of = cluster._nodes[1]._node._metrics.get_sample_value
+    names = [f"millstream_otlp_rejected_{unit}_total" for unit in ("exports", "records")]
+
+    def counted(body: bytes, path: str = "/v1/logs") -> list[float]:
+        before = {name: value_of(name) for name in names}
+        if kind == "grpc":
+            with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
+                channel.unary_unary(METHODS[path]).future(body).code()
+        else:
+            post(address, kind, body, path)
+        return [value_of(name) - before[name] for name in names]
+
+    assert counted(export(kind, topic, "kept")) == [0, 0]
+    assert counted(export(kind, topic, large, "kept", large)) == [0, 2]
+    assert counted(export(kind, topic, large, large)) == [1, 0]
+    assert counted(bytes(EXPORT_BYTES_MAX + 1)) == [1, 0]
+    assert counted(b"", "/v1/traces") == [0, 0]
+    if kind == JSON:
+        assert counted(export(kind, topic, large, "kept", "bad").replace(b'"bad"', b"7")) == [0, 2]

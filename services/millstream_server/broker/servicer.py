@@ -72,7 +72,7 @@ class BrokerServicer:
         self._searching = searching
         self._offsets = offsets
         self._path = path
-        self._exports = LogExports(replicas.context.config, publishing, replicas.context.clock)
+        self._exports: LogExports
         self._counters = replicas.context.counters
         # The tasks of the open streams, which are cancelled when the broker stops.
         self._streams: dict[asyncio.Task[Any], None] = {}
@@ -83,6 +83,8 @@ class BrokerServicer:
         table.add(BROKER_SERVICE, self, self._counters)
         table.add(SEARCH_SERVICE, self, self._counters)
         table.add(PARTITION_SEARCH_SERVICE, self._searching.partitions)
+        context, on_refused = self._replicas.context, table.refused.note_export
+        self._exports = LogExports(context.config, self._publishing, context.clock, on_refused)
         table.add(OTLP_LOGS_SERVICE, self, self._counters)
 
     def end_streams(self) -> None:

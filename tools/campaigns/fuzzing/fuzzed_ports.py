@@ -88,7 +88,7 @@ def check_grpc_port(data: bytes) -> None:
         health.set("ready", serving=True)
         table.add(HEALTH_SERVICE, health)
         table.add(_SECURITY_SERVICE, None)
-        server.add_generic_rpc_handlers((UnservedExports(_ignore),))
+        server.add_generic_rpc_handlers((UnservedExports(),))
         server.require_login(partial(screen, table, callers))
         connection = server._new_connection()
         wire = Wire(connection)

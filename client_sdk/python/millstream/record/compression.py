@@ -162,7 +162,8 @@ def _decompress_lz4(data: bytes, bytes_max: int) -> bytes:
                 raise PayloadTooLargeError(f"lz4: larger than {bytes_max} bytes") from None
             scratch = bytearray(min(bytes_max, 4 * len(scratch)))
             continue
-        _thread.scratch = scratch
+        if len(scratch) <= UNCOMPRESSED_BYTES_MAX:  # a larger buffer is seldom needed again
+            _thread.scratch = scratch
         return bytes(view[:size])
 
 

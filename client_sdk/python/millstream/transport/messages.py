@@ -65,8 +65,12 @@ def unpack_if_small(decompress: Decompress, data: bytes, bytes_max: int) -> byte
     MessageFault."""
     if len(data) > _SMALL_PACKED_BYTES_MAX:
         return None
+    return _unpack_up_to(decompress, data, min(bytes_max, _SMALL_UNPACKED_BYTES_MAX))
+
+
+def _unpack_up_to(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
     try:
-        return decompress(data, min(bytes_max, _SMALL_UNPACKED_BYTES_MAX))
+        return decompress(data, bytes_max)
     except MessageFault as fault:
         if fault.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
             raise
@@ -173,6 +177,11 @@ class MessageReader:
         assert self._decompress is not None  # otherwise ``_begin`` would have rejected it
         return self._decompress(message, self.bytes_max)
 
+    def unpack_up_to(self, message: Packed, bytes_max: int) -> bytes | None:
+        """Decompress a message, or return None if it is larger. Raises MessageFault."""
+        assert self._decompress is not None
+        return _unpack_up_to(self._decompress, message, min(bytes_max, self.bytes_max))
+
     def unpack_if_small(self, message: Packed) -> bytes | None:
         """See the function ``unpack_if_small``."""
         assert self._decompress is not None
@@ -231,3 +240,7 @@ class BodyReader(MessageReader):
         """See ``MessageReader``."""
         body, self._body, self._have = bytes(self._body), bytearray(), 0
         return body
+
+    def clear(self) -> None:
+        """Discard the bytes that have arrived."""
+        self._body, self._have = bytearray(), 0

@@ -81,15 +81,15 @@ class ScreenedConnection(ServerConnection):
             super()._accept(stream_id, fields, end_stream, anonymous)
             return
         found = checked_fields(stream_id, fields)
+        method, path = found[b":method"], found[b":path"]
         if list_bytes(fields) <= HEADER_LIST_BYTES_MAX:
             self._intake.hold()
-            method, path = found[b":method"], found[b":path"]
             work = self._screen(self._stranger, stream_id, method, path, fields, end_stream)
             self._screening = start_client_task(self._share, work)
             self._screening.add_done_callback(self._screened)
         elif GRPC_TYPE.match(found.get(b"content-type", b"")):
             details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
-            self._refuse(stream_id, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
+            self._refuse(stream_id, path, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
         else:
             self._answer(stream_id, [(b":status", b"431")], end_stream)
 

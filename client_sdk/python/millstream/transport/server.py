@@ -16,8 +16,9 @@ from millstream.transport.lobby import Lobby
 from millstream.transport.opening import Opening
 from millstream.transport.peers import identity_of
 from millstream.transport.screened_connection import ScreenedConnection
+from millstream.transport.serial_thread import SerialThread
 from millstream.transport.server_call import Handler, Priority, PriorityOf
-from millstream.transport.server_connection import ServerConnection
+from millstream.transport.server_connection import OnFailed, ServerConnection
 from millstream.transport.strangers import Screen, Strangers
 from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
@@ -64,6 +65,9 @@ class Server(grpc.aio.Server):
         self._on_refused = on_refused
         #: Called with the peer's address when a connection has been closed.
         self.on_closed: Callable[[str], None] = lambda peer: None
+        #: Set it before the server starts.
+        self.on_failed: OnFailed = lambda *_: None
+        self._unpacker = SerialThread("grpc-unpacker")
         self._strangers: Strangers | None = None
         self._expires: CertificateFilter = lambda names: False
         self._expiries: dict[Accepted, CertificateExpiry] = {}
@@ -161,6 +165,8 @@ class Server(grpc.aio.Server):
             self._lost,
             self._on_refused,
             answer,
+            self._unpacker,
+            self.on_failed,
         )
         return self._noted(connection)
 
@@ -205,6 +211,7 @@ class Server(grpc.aio.Server):
             await asyncio.wait(tasks)
         if self._web is not None:
             self._web.close()
+        self._unpacker.close()
         self._stopped.set()
 
     def _tasks(self) -> set[asyncio.Task[None]]:

@@ -15,6 +15,7 @@ from millstream.transport.header_fields import Fields, metadata_fields, metadata
 from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
 from millstream.transport.time_budget import Share
+from millstream.transport.tracebacks import without_tracebacks
 
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
@@ -132,6 +133,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self.task.add_done_callback(self._handler_ended)
 
     def _handler_ended(self, _: object) -> None:
+        self.task = None  # a cancelled task keeps its traceback, which refers to this call
         self._connection.call_ended(self)
 
     # From the stream
@@ -182,10 +184,14 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
                 await self._run()
             await self._let_client_begin()
             self._send_status(self._code, self._details)
-        except asyncio.CancelledError:
+        except asyncio.CancelledError as cancelled:
+            without_tracebacks(cancelled)
             self._send_status(_S.CANCELLED, "the call was cancelled")
         except Exception as error:  # noqa: BLE001 - reported to the client, as in grpcio
-            await self._handler_failed(error)
+            try:
+                await self._handler_failed(error)
+            finally:
+                without_tracebacks(error)
 
     async def _let_client_begin(self) -> None:
         """Wait for the client's first message. grpcio's clients report an internal error if the

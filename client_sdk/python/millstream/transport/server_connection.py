@@ -39,6 +39,7 @@ from millstream.transport.http2_exchange import Http2Exchange
 from millstream.transport.intake import SMALL_READ_BYTES, Intake
 from millstream.transport.messages import FirstMessageReader, MessageReader
 from millstream.transport.peers import address_of, identity_of
+from millstream.transport.serial_thread import SerialThread
 from millstream.transport.server_call import FindHandler, Priority, PriorityOf, ServerCall
 from millstream.transport.strangers import Anonymous
 from millstream.transport.stream import Stream
@@ -69,6 +70,9 @@ _OK_BLOCK = encode_fields(status_fields(grpc.StatusCode.OK, "", []))
 _NO_DATA = memoryview(b"")
 _PREFACE_BYTES = len(PREFACE)
 
+#: Reports a gRPC call that has failed, given its peer, its method, and its status code and details.
+OnFailed = Callable[[str, str, grpc.StatusCode, str], None]
+
 
 class ServerConnection(Connection, Accepted):
     """Accepts each stream as a call, and shuts down gracefully with GOAWAY."""
@@ -84,8 +88,12 @@ class ServerConnection(Connection, Accepted):
         on_lost: Callable[["ServerConnection"], None],
         on_refused: Callable[[str, str], None],
         answer_web: Answer | None = None,
+        unpacker: SerialThread | None = None,
+        on_failed: OnFailed = lambda *_: None,
     ) -> None:
         super().__init__(limits, held)
+        self._unpacker = unpacker
+        self._on_failed = on_failed
         self._priority_of = priority_of
         self._share = budget.new_share()
         self._urgent_share: Share | None = None
@@ -216,7 +224,7 @@ class ServerConnection(Connection, Accepted):
         self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
     ) -> None:
         found = checked_fields(stream_id, fields)
-        content_type = found.get(b"content-type", b"")
+        path, content_type = found[b":path"], found.get(b"content-type", b"")
         is_grpc = found[b":method"] == b"POST" and GRPC_TYPE.match(content_type)
         # The origin of a gRPC request is not checked, so that a gRPC-Web proxy works. A web page
         # can reach this code only over TLS, which rules out DNS rebinding, and can use this content
@@ -224,7 +232,7 @@ class ServerConnection(Connection, Accepted):
         if self._answer_web is not None and not is_grpc:
             request = Request(
                 found[b":method"],
-                found[b":path"],
+                path,
                 fields,
                 self._peer,
                 self._auth_context,
@@ -238,23 +246,23 @@ class ServerConnection(Connection, Accepted):
             return
         if list_bytes(fields) > HEADER_LIST_BYTES_MAX:
             details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
-            self._refuse(stream_id, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
+            self._refuse(stream_id, path, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
             return
         encoding = found.get(b"grpc-encoding", b"identity")
         decompress = self.limits.encodings.get(encoding)
         if decompress is None and encoding != b"identity":
             known = b", ".join(self.limits.encodings).decode()
             details = f"grpc-encoding {encoding.decode('latin-1')!r} is not supported: use {known}"
-            self._refuse(stream_id, grpc.StatusCode.UNIMPLEMENTED, details, end_stream)
+            self._refuse(stream_id, path, grpc.StatusCode.UNIMPLEMENTED, details, end_stream)
             return
         timeout_s = None
         if b"grpc-timeout" in found:
             timeout_s = read_timeout(found[b"grpc-timeout"])
             if timeout_s is None:
                 details = "grpc-timeout is not a valid duration"
-                self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
+                self._refuse(stream_id, path, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
-        call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
+        call = ServerCall(self, path.decode("latin-1"), fields, timeout_s)
         if anonymous is None:
             find_handler = self._find_handler
             reader = MessageReader(self.limits.request_bytes_max(call.method), decompress)
@@ -271,6 +279,7 @@ class ServerConnection(Connection, Accepted):
             reader,
             self.remove,
             self.listeners,
+            self._unpacker,
         )
         if end_stream:
             call.stream.end_received()
@@ -310,8 +319,9 @@ class ServerConnection(Connection, Accepted):
             exchange.stream.data_received(_NO_DATA, 0, True)
 
     def _refuse(
-        self, stream_id: int, code: grpc.StatusCode, details: str, end_stream: bool
+        self, stream_id: int, path: bytes, code: grpc.StatusCode, details: str, end_stream: bool
     ) -> None:
+        self._on_failed(self._peer, path.decode("latin-1"), code, details)
         self._answer(stream_id, [*_FIRST_FIELDS, *status_fields(code, details, [])], end_stream)
 
     def _answer(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
@@ -353,6 +363,8 @@ class ServerConnection(Connection, Accepted):
             block = _OK_BLOCK
         else:
             block = encode_fields(status_fields(code, details, metadata))
+            if code is not grpc.StatusCode.OK and isinstance(stream.owner, ServerCall):
+                self._on_failed(self._peer, stream.owner.method, code, details)
         if alone:
             block = _FIRST_BLOCK + block
         self._end_stream(
@@ -364,12 +376,12 @@ class ServerConnection(Connection, Accepted):
         if not stream.peer_ended:
             # Clients end their side when they read the status. grpcio's clients fail if a reset
             # arrives during a write, so the stream is reset only if it stays open for long.
-            self.loop.call_later(_LINGER_S, self._reset_if_open, stream)
+            self.loop.call_later(_LINGER_S, self._reset_if_open, stream.stream_id)
 
-    def _reset_if_open(self, stream: Stream) -> None:
-        if self.streams.get(stream.stream_id) is stream:
-            del self.streams[stream.stream_id]
-            self.reset(stream.stream_id, ErrorCode.NO_ERROR)
+    def _reset_if_open(self, stream_id: int) -> None:
+        """Takes the id, so that the timer does not keep an unread request in memory."""
+        if (stream := self.streams.pop(stream_id, None)) is not None:
+            self.reset(stream_id, ErrorCode.NO_ERROR)
             stream.close()
             self._stream_closed()
 

@@ -9,10 +9,14 @@ from millstream.transport.frame_reader import LISTENED_BYTES_MAX, Listeners, lis
 from millstream.transport.frames import ErrorCode, StreamFault
 from millstream.transport.messages import PREFIX_BYTES, MessageFault, MessageReader, Packed
 from millstream.transport.outbox import Outbox, StreamOutbox
+from millstream.transport.serial_thread import SerialThread
+from millstream.transport.tracebacks import without_tracebacks
 from millstream.transport.windows import ConnectionWindow, StreamWindow
 
 # ``send`` returns without waiting while less than this many bytes are queued.
 _AHEAD_BYTES = 64 * 1024
+# A server decompresses larger messages one at a time.
+_CONCURRENT_UNPACKED_BYTES_MAX = 1024 * 1024
 
 #: Handles a parsed message, and returns True to stop the reading.
 Handle = Callable[[Any], bool | None]
@@ -47,6 +51,7 @@ class Stream:
         "_reader",
         "_reading",
         "_refused",
+        "_unpacker",
         "_window",
         "_writing",
         "outbox",
@@ -66,8 +71,11 @@ class Stream:
         reader: MessageReader,
         on_closed: Callable[["Stream"], None],
         listeners: Listeners,
+        unpacker: SerialThread | None = None,
     ) -> None:
-        """``on_closed`` is called when both sides have ended the stream."""
+        """``on_closed`` is called when both sides have ended the stream. The streams of a server
+        share an ``unpacker``, so that its memory does not grow with the number of senders."""
+        self._unpacker = unpacker
         self.stream_id = stream_id
         # None once the stream is closed.
         self.owner: StreamOwner | None = owner
@@ -127,7 +135,7 @@ class Stream:
             self._refused = True
             if end_stream:
                 self.end_received()
-            owner.message_refused(fault)
+            owner.message_refused(without_tracebacks(fault))
             return
         if end_stream:
             self.end_received()
@@ -218,8 +226,13 @@ class Stream:
             self._window.read(size + PREFIX_BYTES)
 
     async def _unpacked(self, message: Packed) -> bytes:
-        small = self._reader.unpack_if_small(message)
-        return await asyncio.to_thread(self._reader.unpack, message) if small is None else small
+        reader = self._reader
+        if (small := reader.unpack_if_small(message)) is not None:
+            return small
+        if self._unpacker is None:
+            return await asyncio.to_thread(reader.unpack, message)
+        data = await asyncio.to_thread(reader.unpack_up_to, message, _CONCURRENT_UNPACKED_BYTES_MAX)
+        return await self._unpacker.run(lambda: reader.unpack(message)) if data is None else data
 
     async def send(self, message: bytes) -> None:
         """Send a message, and wait while too much data is queued. A message that is sent after the

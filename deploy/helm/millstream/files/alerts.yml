@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "The markers of a transaction have been pending for {{ $value | humanizeDuration }}: its producer and its consumers are blocked."
           action: "`millstream transaction list` shows its topics, and `millstream cluster health` shows which partitions reject writes."
+      - alert: MillstreamOtlpLogsRejected
+        expr: increase(millstream_otlp_rejected_exports_total[10m]) + increase(millstream_otlp_rejected_records_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has rejected OTLP logs that exporters do not send again: these lines are lost."
+          action: "Read the sender and the reason in the node's log lines 'OTLP export rejected' and 'OTLP records rejected'."
       - alert: MillstreamDescriptorsLow
         expr: (process_open_fds / process_max_fds > 0.8) and on (job, instance) millstream_build_info
         for: 5m

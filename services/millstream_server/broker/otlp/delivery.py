@@ -5,6 +5,7 @@ status that all exporters retry. An error is therefore reported as permanent onl
 be permanent. Every other error becomes UNAVAILABLE.
 """
 
+from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -67,7 +68,7 @@ class Delivery:
             except ServiceError as error:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:
                     raise unavailable(error) from None
-                self._topics[name] = error
+                self._topics[name] = without_tracebacks(error)
         return self._topics[name]
 
     async def add(self, topic: str, partition: int, record: pb.PublishRecord) -> None:
@@ -93,8 +94,8 @@ class Delivery:
     def reject(self, count: int, error: ServiceError) -> None:
         """Count records that can never be stored."""
         self.rejected += count
-        # The traceback would keep the whole request in memory.
-        self.first_error = self.first_error or error.with_traceback(None)
+        without_tracebacks(error)
+        self.first_error = self.first_error or error
 
     async def _publish(self, topic: str, partition: int, records: list[pb.PublishRecord]) -> None:
         """Publish records. If the leader rejects them because of an invalid record, publish each

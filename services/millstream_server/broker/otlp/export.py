@@ -19,6 +19,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.transport.client_tasks import give_way, time_is_up
+from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import TopicSettings, settings
@@ -34,6 +35,8 @@ from millstream_server.broker.produce.validation import check_record_size
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.otlp import LOGS_METHOD
+from millstream_server.runtime.rpc.refused_peers import OnExportRefused
 from millstream_server.runtime.system.interfaces import Clock
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
@@ -50,7 +53,15 @@ _Result = TypeVar("_Result")
 class LogExports:
     """Serves `Export`."""
 
-    def __init__(self, config: BrokerConfig, publishing: Publishing, clock: Clock) -> None:
+    def __init__(
+        self,
+        config: BrokerConfig,
+        publishing: Publishing,
+        clock: Clock,
+        on_refused: OnExportRefused,
+    ) -> None:
+        """``on_refused`` is called for a partial success. The ports report exports that fail."""
+        self._on_refused = on_refused
         self._config = config
         self._publishing = publishing
         self._clock = clock
@@ -71,9 +82,12 @@ class LogExports:
         try:
             delivery = Delivery(self._config, self._publishing, caller)
             export = _Export(self._config, self._publishing, self._clock, self._to_source, delivery)
-            return await export.run(memoryview(request))
+            response = await export.run(memoryview(request))
         finally:
             self._budget.give_back(len(request))
+        if (first_error := delivery.first_error) is not None:
+            self._on_refused(caller.address, LOGS_METHOD, first_error.message, delivery.rejected)
+        return response
 
 
 class _Source(Struct, frozen=True):
@@ -141,7 +155,7 @@ class _Export(Struct):
         try:
             source = await self._convert(Resource, resource, self._to_source, repeats=True)
         except ServiceError as error:
-            return error
+            return without_tracebacks(error)
         topic = await self._delivery.topic(source.topic)
         if isinstance(topic, ServiceError):
             return topic

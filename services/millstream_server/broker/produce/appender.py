@@ -11,6 +11,7 @@ from functools import partial
 from millstream.record import CODEC_NUMBERS
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import NONE
+from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
@@ -89,7 +90,7 @@ class Appender:
                     self._append(replica, append)
                 return
         except ServiceError as error:
-            append.done(append, error)
+            append.done(append, without_tracebacks(error))
             return
         if append.transactional_id:
             self._admission.prepare(replica, append)
@@ -186,7 +187,7 @@ class Appender:
             replica.check_append(append)  # the partition may have changed during the validation
             self._append(replica, append)
         except ServiceError as append_error:
-            append.done(append, append_error)
+            append.done(append, without_tracebacks(append_error))
 
     def _append(self, replica: Replica, append: Append) -> None:
         begin_s = self._context.loop_time()

@@ -14,6 +14,7 @@ from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 from millstream.transport.client_tasks import start_subtask
+from millstream.transport.tracebacks import release_traceback
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -45,7 +46,11 @@ async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Res
     """Run calls concurrently, within the client's share of the time budget. If any fail, the error
     of the first is raised after all have finished."""
     tasks = [start_subtask(call) for call in calls]
-    await asyncio.gather(*tasks, return_exceptions=True)
+    for task, outcome in zip(
+        tasks, await asyncio.gather(*tasks, return_exceptions=True), strict=True
+    ):
+        if isinstance(outcome, ServiceError):
+            release_traceback(task)
     return [task.result() for task in tasks]
 
 

@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Join
 from millstream_server.broker.replicas.replica import Replica
@@ -64,7 +65,7 @@ class Admission:
                     _check_joined(replica, append, join)
                 self._append(replica, append)
             except ServiceError as error:
-                append.done(append, error)
+                append.done(append, without_tracebacks(error))
             waiting.popleft()
         del self._waiting[key]
 

@@ -56,6 +56,11 @@ class Frames:
         chunks.append(memoryview(data))
         self._find_request()
 
+    def clear(self) -> None:
+        """Discard the received bytes."""
+        self._chunks.clear()
+        self.held_bytes, self.next_bytes, self.has_request = 0, 0, False
+
     def next_key(self) -> int:
         """The API key of the next request, which must be complete."""
         first = self._chunks[0]

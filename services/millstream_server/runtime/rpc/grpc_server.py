@@ -22,7 +22,7 @@ from millstream_server.runtime.rpc.otlp import (
 )
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
-from millstream_server.runtime.rpc.refused_peers import OnRefused, RefusedPeers
+from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused, RefusedPeers
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
@@ -65,7 +65,7 @@ def make_server(
 
 #: Creates the front end for HTTP clients, given the functions that report rejected connections and
 #: exports.
-NewWeb = Callable[[OnRefused, OnRefused], Web]
+NewWeb = Callable[[OnRefused, OnExportRefused], Web]
 
 
 class GrpcServer:
@@ -123,7 +123,8 @@ class GrpcServer:
             self._budget,
             callers,
         )
-        server.add_generic_rpc_handlers((UnservedExports(refused.note_export),))
+        server.add_generic_rpc_handlers((UnservedExports(),))
+        server.on_failed = refused.note_failure
         self._servers.append(server)
         return server
 

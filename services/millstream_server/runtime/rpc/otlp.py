@@ -14,7 +14,6 @@ import grpc
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Context
 from millstream_server.runtime.rpc.errors import abort
-from millstream_server.runtime.rpc.refused_peers import OnRefused
 
 LOGS_METHOD = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 LOGS_PATH = "/v1/logs"
@@ -26,6 +25,10 @@ _TRACES_METHOD = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 _METRICS_METHOD = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
 #: The gRPC method for each path of OTLP/HTTP.
 METHODS = {LOGS_PATH: LOGS_METHOD, "/v1/traces": _TRACES_METHOD, "/v1/metrics": _METRICS_METHOD}
+#: Exporters retry after these statuses of a node. After any other, they drop the records.
+RETRIED_CODES = frozenset(
+    {grpc.StatusCode.CANCELLED, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE}
+)
 
 
 def _only_logs(signal: str) -> str:
@@ -48,9 +51,6 @@ _WHY_UNSERVED = {
 class UnservedExports(grpc.GenericRpcHandler):
     """Rejects the exports that have no row in the node's table of calls."""
 
-    def __init__(self, on_refused: OnRefused) -> None:
-        self._on_refused = on_refused
-
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
         """See ``grpc.GenericRpcHandler``."""
         why = _WHY_UNSERVED.get(details.method)
@@ -60,5 +60,4 @@ class UnservedExports(grpc.GenericRpcHandler):
         return grpc.stream_unary_rpc_method_handler(partial(self._reject, why))
 
     async def _reject(self, why: str, _requests: object, context: Context) -> None:
-        self._on_refused(context.peer(), why)
         await abort(context, ServiceError(Reason.UNSUPPORTED, why))

@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry, Counter
 
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.callers import Context
+from millstream_server.runtime.rpc.otlp import LOGS_METHOD, METHODS, RETRIED_CODES
 
 _log = structlog.get_logger()
 _REASONS = {
@@ -20,6 +21,8 @@ _LOG_PERIOD_S = 60.0
 
 #: Reports a rejection, given the peer's address and the reason.
 OnRefused = Callable[[str, str], None]
+#: See ``RefusedPeers.note_export``.
+OnExportRefused = Callable[[str, str, str, int], None]
 
 
 class _Logged:
@@ -51,11 +54,22 @@ class RefusedPeers:
     ) -> None:
         self._connections = _Logged(now_s, distinct_max=100, copies_max=3)
         self._exports = _Logged(now_s, distinct_max=20, copies_max=1)
+        self._records = _Logged(now_s, distinct_max=20, copies_max=1)
         self._calls = _Logged(now_s, distinct_max=100, copies_max=3)
         self._counter = Counter(
             "millstream_refused_peers",
             "Rejected connections, OTLP exports and calls of internal methods.",
             ("reason",),
+            registry=registry,
+        )
+        self._rejected_exports = Counter(
+            "millstream_otlp_rejected_exports",
+            "OTLP exports of logs that were rejected as a whole, and that exporters do not retry.",
+            registry=registry,
+        )
+        self._rejected_records = Counter(
+            "millstream_otlp_rejected_records",
+            "Log records that were rejected from OTLP exports whose other records were stored.",
             registry=registry,
         )
 
@@ -65,12 +79,25 @@ class RefusedPeers:
         if self._connections.admits((client_host(peer), reason)):
             _log.warning("connection refused", peer=peer, reason=reason)
 
-    def note_export(self, peer: str, reason: str) -> None:
+    def note_export(self, peer: str, method: str, reason: str, records: int) -> None:
         """Report an OTLP export that was rejected permanently. Many exporters drop the data without
-        reporting the error."""
+        reporting the error. ``records`` is the number of rejected records of a partial success, and
+        0 if the whole export failed. ``method`` is empty for a wrong path."""
+        if records:
+            self._rejected_records.inc(records)
+            if self._records.admits(reason):
+                _log.warning("OTLP records rejected", peer=peer, records=records, reason=reason)
+            return
         self._counter.labels("otlp").inc()
+        if method == LOGS_METHOD:
+            self._rejected_exports.inc()
         if self._exports.admits(reason):
             _log.warning("OTLP export rejected", peer=peer, reason=reason)
+
+    def note_failure(self, peer: str, method: str, code: grpc.StatusCode, details: str) -> None:
+        """Report a failed gRPC call if it is an OTLP export that will not be retried."""
+        if code not in RETRIED_CODES and method in METHODS.values():
+            self.note_export(peer, method, details, 0)
 
     def note_call(
         self, method: str, context: Context, code: grpc.StatusCode, *, from_node: bool

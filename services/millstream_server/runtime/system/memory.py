@@ -9,12 +9,18 @@ same.
 
 import gc
 import os
+from collections.abc import Callable
 
-from millstream_server.runtime.system.platform import set_allocator_thresholds
+from millstream_server.runtime.system.platform import (
+    set_allocator_thresholds,
+    trim_heap,
+    use_one_allocator_arena,
+)
 
 # 32 MiB is the largest that glibc accepts.
 MMAP_THRESHOLD_BYTES = 32 * 1024 * 1024
 TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
+_TRIM_PERIOD_S = 10.0
 
 # The number of new containers that triggers a collection, and the number of collections of each
 # generation that triggers a collection of the next older generation.
@@ -36,6 +42,20 @@ def keep_collections_short() -> None:
     now, most of which are imported code, are never scanned again."""
     gc.freeze()
     gc.set_threshold(*_SERVING_THRESHOLDS)
+
+
+def return_free_memory_regularly(call_later: Callable[[float, Callable[[], None]], object]) -> None:
+    """Return free pages to the kernel every few seconds. Otherwise the heap would keep the size of
+    the largest burst of requests. Call this before threads start: each would get a heap of its own,
+    whose end glibc does not trim on request. Under the GIL, threads gain little from such heaps."""
+    if "MALLOC_ARENA_MAX" not in os.environ:
+        use_one_allocator_arena()
+
+    def trim() -> None:
+        trim_heap()
+        call_later(_TRIM_PERIOD_S, trim)
+
+    call_later(_TRIM_PERIOD_S, trim)
 
 
 def keep_big_blocks_on_the_heap() -> bool:

@@ -166,6 +166,7 @@ def set_keepalive_times(endpoint: socket.socket, idle_s: int, interval_s: int, p
 HAS_PROC_FILES = not _IS_MACOS
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
 _PROC_PIDTASKINFO = 4
 # The size of ``struct proc_taskinfo``, which begins with the virtual and the resident size.
 _TASK_INFO_WORDS = 12
@@ -177,6 +178,18 @@ def set_allocator_thresholds(mmap_bytes: int, trim_bytes: int) -> bool:
     return mallopt is not None and bool(
         mallopt(_M_MMAP_THRESHOLD, mmap_bytes) and mallopt(_M_TRIM_THRESHOLD, trim_bytes)
     )
+
+
+def use_one_allocator_arena() -> None:
+    """Make new threads share glibc's main heap. Does nothing with any other C library."""
+    if (mallopt := _c_function("mallopt", ctypes.c_int, ctypes.c_int)) is not None:
+        mallopt(_M_ARENA_MAX, 1)
+
+
+def trim_heap() -> None:
+    """Return the free pages of glibc's heap to the kernel. Does nothing with another C library."""
+    if (malloc_trim := _c_function("malloc_trim", ctypes.c_size_t)) is not None:
+        malloc_trim(0)
 
 
 def memory_sizes() -> tuple[int, int] | None:

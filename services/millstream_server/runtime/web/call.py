@@ -12,6 +12,7 @@ from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
+from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.web.statuses import Status
 
@@ -65,8 +66,9 @@ class WebCall:
             async with asyncio.timeout(timeout_s):
                 self._message = await self._read(exchange, patience_s)
         except ServiceError as error:
-            find_handler = partial(_rejecting, find_handler, error)
+            find_handler = partial(_rejecting, find_handler, without_tracebacks(error))
         except MessageFault as fault:
+            without_tracebacks(fault)
             self._translation.end(Status(fault.code, str(fault), []))
             return
         except TimeoutError:

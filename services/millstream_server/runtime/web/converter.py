@@ -1,33 +1,41 @@
-"""Converts large messages on a thread: JSON takes long, and heartbeats must not wait for it."""
+"""Converts large messages on threads: JSON takes long, and heartbeats must not wait for it."""
 
-import asyncio
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TypeVar
 
+from millstream.transport.serial_thread import SerialThread
 from millstream_protocol.errors import Reason, ServiceError
 
 _ON_LOOP_BYTES_MAX = 4 * 1024
+# The sizes that separate small, medium and large messages. There are only three classes, because
+# each busy thread competes with the event loop for the GIL.
+_CLASS_BOUNDS_BYTES = (512 * 1024, 6 * 1024 * 1024)
 
 _Result = TypeVar("_Result")
 
 
 class Converter:
-    """Uses one thread, because more threads would only compete with the event loop for the GIL."""
+    """Has a thread and a queue for each class of sizes, so that a message is neither delayed nor
+    rejected because of a much larger one."""
 
-    def __init__(self, waiting_bytes_max: int = 64 * 1024 * 1024) -> None:
-        self._thread = ThreadPoolExecutor(1, "web-converter")
-        # Messages wait here, not in the thread's queue, which would retain the messages of
-        # cancelled calls.
-        self._turn = asyncio.Lock()
-        self._free_bytes = waiting_bytes_max
+    def __init__(
+        self,
+        waiting_bytes_max: int = 64 * 1024 * 1024,
+        class_bounds_bytes: Sequence[int] = _CLASS_BOUNDS_BYTES,
+    ) -> None:
+        """``waiting_bytes_max`` applies to each class."""
+        self._bounds = class_bounds_bytes
+        self._threads = [SerialThread("web-converter") for _ in range(len(self._bounds) + 1)]
+        self._free_bytes = dict.fromkeys(self._threads, waiting_bytes_max)
 
     async def request(
         self, convert: Callable[[bytes], _Result], data: bytes, *, slow: bool = False
     ) -> _Result:
-        """Convert a request; a ``slow`` one uses the thread even if it is small. Raises
+        """Convert a request; a ``slow`` one uses a thread even if it is small. Raises
         ServiceError THROTTLED if too many requests are queued (invariant 40, bounded memory)."""
-        if len(data) > max(self._free_bytes, _ON_LOOP_BYTES_MAX):
+        if len(data) > _ON_LOOP_BYTES_MAX and len(data) > self._free_bytes[self._thread_for(data)]:
             raise ServiceError(Reason.THROTTLED, "too many large requests are waiting: try again")
         return await (self._on_thread if slow else self.run)(convert, data)
 
@@ -37,14 +45,18 @@ class Converter:
             return convert(data)
         return await self._on_thread(convert, data)
 
+    def _thread_for(self, data: bytes) -> SerialThread:
+        return self._threads[bisect_left(self._bounds, len(data))]
+
     async def _on_thread(self, convert: Callable[[bytes], _Result], data: bytes) -> _Result:
-        self._free_bytes -= len(data)
+        thread = self._thread_for(data)
+        self._free_bytes[thread] -= len(data)
         try:
-            async with self._turn:
-                return await asyncio.get_running_loop().run_in_executor(self._thread, convert, data)
+            return await thread.run(partial(convert, data))
         finally:
-            self._free_bytes += len(data)
+            self._free_bytes[thread] += len(data)
 
     def close(self) -> None:
-        """Stop the thread."""
-        self._thread.shutdown(wait=False)
+        """Stop the threads."""
+        for thread in self._threads:
+            thread.close()

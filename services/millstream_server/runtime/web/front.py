@@ -17,7 +17,7 @@ from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.refused_peers import OnRefused
+from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
@@ -58,7 +58,7 @@ class WebFront:
         self,
         origins: Iterable[str],
         on_refused: OnRefused,
-        on_export_refused: OnRefused,
+        on_export_refused: OnExportRefused,
         patience_s: float = 60.0,
         *,
         console: Console | None = None,

@@ -21,6 +21,7 @@ from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.peers import address_of, identity_of
 from millstream.transport.strangers import CLOSED, STALLED, Stranger, Strangers
 from millstream.transport.time_budget import Share
+from millstream.transport.tracebacks import without_tracebacks
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
 from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
@@ -219,16 +220,17 @@ class Http1Connection(Accepted):
                 )
             self._body.feed(memoryview(data))
         except MessageFault as fault:
-            self._fault, self._deaf = fault, True
+            self._fault, self._deaf = without_tracebacks(fault), True
+            self._drop_body()  # at once, or all other arriving requests would be rejected too
             self._arrived.set()
         else:
             self._body_bytes += len(data)
             self._held.add(len(data))
 
-    def _take_body(self) -> bytes:
+    def _drop_body(self) -> None:
         self._held.add(-self._body_bytes)
         self._body_bytes = 0
-        return self._body.last()
+        self._body.clear()
 
     def _refuse(self, status: int, why: str) -> None:
         reason = shortened(f"HTTP/1.1: {why}")
@@ -251,7 +253,9 @@ class Http1Connection(Accepted):
         await self._arrived.wait()
         if self._fault is not None:
             raise self._fault
-        return self._take_body()
+        body = self._body.last()
+        self._drop_body()
+        return body
 
     def respond(self, status: int, fields: Fields) -> None:
         """See ``Exchange``."""
@@ -272,7 +276,7 @@ class Http1Connection(Accepted):
         self._send(h11.EndOfMessage())
         if self._transport.is_closing():
             return
-        self._take_body()
+        self._drop_body()
         self._idle.cancel()
         self._begin_idling()
         if self._deaf or self._http.their_state is h11.SEND_BODY:
@@ -326,7 +330,7 @@ class Http1Connection(Accepted):
 
     def _abandon(self) -> None:
         self._deaf = True
-        self._take_body()
+        self._drop_body()
         for task in self._tasks:
             task.cancel()
 

@@ -1,8 +1,9 @@
 """Serves a request of OTLP/HTTP as a call of the equivalent gRPC method."""
 
 import re
-from collections.abc import Callable
+import threading
 from functools import partial
+from typing import TYPE_CHECKING
 
 import grpc
 
@@ -13,12 +14,15 @@ from millstream.transport.server_call import FindHandler
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LOGS_PATH, METHODS
-from millstream_server.runtime.rpc.refused_peers import OnRefused
+from millstream_server.runtime.rpc.refused_peers import OnExportRefused
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.otlp_responses import as_json, http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
+
+if TYPE_CHECKING:
+    from millstream_server.runtime.web.otlp_json.export import JsonExport
 
 _PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
@@ -35,11 +39,14 @@ def is_otlp(request: Request) -> bool:
 class OtlpEndpoint:
     """Handles the requests for which ``is_otlp`` is true."""
 
-    def __init__(self, converter: Converter, on_refused: OnRefused, patience_s: float) -> None:
+    def __init__(
+        self, converter: Converter, on_refused: OnExportRefused, patience_s: float
+    ) -> None:
         """See ``WebFront``."""
         self._converter = converter
         # A thread of its own, so that compressed Protobuf does not wait for the conversion of JSON.
-        self._unpacker = Converter()
+        # It is only one, because a small body may expand to the largest size.
+        self._unpacker = Converter(class_bounds_bytes=())
         self._on_refused = on_refused
         self._patience_s = patience_s
 
@@ -96,24 +103,24 @@ class _Reply:
         request: Request,
         exchange: Exchange,
         fields: Fields,
-        on_refused: OnRefused,
+        on_refused: OnExportRefused,
     ) -> None:
         self.is_json = _content_type(request) != _PROTOBUF
         self._exchange = exchange
         self._fields = fields
-        self._note = partial(on_refused, request.peer)
+        #: Reports a rejection, given its reason and the ``records`` of ``note_export``.
+        self.note = partial(on_refused, request.peer, METHODS.get(_path(request), ""))
 
     def send(self, http_status: int, body: bytes, fields: Fields) -> None:
         content_type = JSON if self.is_json else _PROTOBUF
         respond_whole(self._exchange, http_status, self._fields + fields, content_type, body)
 
     def fail(self, http_status: int, status: Status) -> None:
-        """Send an error. A permanent one is also reported, except UNIMPLEMENTED, which
-        ``UnservedExports`` has reported."""
+        """Send an error. A permanent one is also reported."""
         proto = status.proto
         retry = retry_fields(http_status, proto)
-        if not retry and status.code is not grpc.StatusCode.UNIMPLEMENTED:
-            self._note(status.message)
+        if not retry:
+            self.note(status.message, 0)
         body = as_json(proto) if self.is_json else proto.SerializeToString()
         self.send(http_status, body, retry)
 
@@ -134,8 +141,7 @@ class _Export:
         self._reply = reply
         self._unpacker = unpacker
         self._converter = converter
-        # Converts the method's response to the encoding of the request.
-        self._encode: Callable[[bytes], bytes] = bytes
+        self._json: JsonExport | None = None
         self._response = b""
 
     def timeout_s(self) -> None:
@@ -151,9 +157,13 @@ class _Export:
         # A node without the broker role does not load OpenTelemetry's messages at its start.
         from millstream_server.runtime.web.otlp_json.export import JsonExport
 
-        export = await self._converter.request(JsonExport, body)
-        self._encode = lambda data: as_json(export.response(data))
-        return export.take_request()
+        abandoned = threading.Event()
+        convert = partial(JsonExport, is_abandoned=abandoned.is_set)
+        try:
+            self._json = await self._converter.request(convert, body)
+        finally:
+            abandoned.set()
+        return self._json.take_request()
 
     async def _unpacked(self, decompress: Decompress, body: bytes) -> bytes:
         try:
@@ -178,10 +188,14 @@ class _Export:
         self._response = message
 
     def end(self, status: Status) -> None:
-        if status.code is grpc.StatusCode.OK:
-            self._reply.send(200, self._encode(self._response), [])
-        else:
+        if status.code is not grpc.StatusCode.OK:
             self._reply.fail(http_status_of(status), status)
+        elif self._json is None:
+            self._reply.send(200, self._response, [])
+        else:
+            if self._json.rejected:  # the broker has not seen these records
+                self._reply.note(self._json.first_problem, self._json.rejected)
+            self._reply.send(200, as_json(self._json.response(self._response)), [])
 
 
 def _path(request: Request) -> str:

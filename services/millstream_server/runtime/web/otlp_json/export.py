@@ -7,6 +7,7 @@ misspelled name loses data.
 """
 
 import json
+from collections.abc import Callable
 from typing import Any
 
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
@@ -18,6 +19,9 @@ from millstream_server.runtime.web.otlp_json.to_wire import UnknownField, delimi
 
 # The limit of one record, resource or scope, which is parsed in one step.
 PARSED_BYTES_MAX = 4 * 1024 * 1024
+# Python cannot convert messages of any depth. This is deeper than the 100 levels that Protobuf's
+# parser allows, so the broker replaces every value that was pruned here, and warns of it.
+_DEPTH_MAX = 104
 # The repeated fields that lead from the request to a log record.
 _NESTING = ("resource_logs", "scope_logs", "log_records")
 _SHARED = ("resource", "scope")
@@ -28,11 +32,14 @@ _parse = json.JSONDecoder(strict=False).decode
 class JsonExport:
     """One export."""
 
-    def __init__(self, body: bytes) -> None:
+    def __init__(self, body: bytes, is_abandoned: Callable[[], bool] = lambda: False) -> None:
         """Convert the request. Raises ServiceError if it is malformed or has only invalid
-        records."""
-        self._members = self._rejected = 0
-        self._first_problem = self._warning = ""
+        records, and as soon as ``is_abandoned`` returns True."""
+        #: The number of records that were left out, and the reason for the first.
+        self.rejected, self.first_problem = 0, ""
+        self._is_abandoned = is_abandoned
+        self._members = 0
+        self._warning = ""
         cursor = JsonCursor(body)
         try:
             request, count = self._group(cursor, otlp.ExportLogsServiceRequest.DESCRIPTOR)
@@ -42,8 +49,8 @@ class JsonExport:
                 Reason.INVALID_REQUEST,
                 f"the body is not an ExportLogsServiceRequest in JSON: {error}",
             ) from None
-        if self._rejected and not count:
-            raise ServiceError(Reason.INVALID_REQUEST, self._first_problem)
+        if self.rejected and not count:
+            raise ServiceError(Reason.INVALID_REQUEST, self.first_problem)
         self._request = bytes(request)
 
     def take_request(self) -> bytes:
@@ -55,9 +62,9 @@ class JsonExport:
         """Parse the serialised response, and add the records and fields that were left out."""
         response = otlp.ExportLogsServiceResponse.FromString(data)
         partial = response.partial_success
-        if self._rejected:
-            partial.rejected_log_records += self._rejected
-            partial.error_message = self._first_problem
+        if self.rejected:
+            partial.rejected_log_records += self.rejected
+            partial.error_message = self.first_problem
         if self._warning:
             partial.error_message = "; ".join(filter(None, (partial.error_message, self._warning)))
         return response
@@ -84,12 +91,14 @@ class JsonExport:
             raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
         if valid:
             return out, count
-        self._rejected += count
+        self.rejected += count
         return bytearray(), 0
 
     def _add_members(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
         count = 0
         for _ in cursor.elements():
+            if self._is_abandoned():
+                raise ServiceError(Reason.UNAVAILABLE, "the sender has disconnected")
             self._members += 1
             if self._members > EXPORT_RECORDS_MAX:
                 raise ServiceError(
@@ -104,7 +113,7 @@ class JsonExport:
             elif self._add_message(cursor.value(), field, out):
                 count += 1
             else:
-                self._rejected += 1
+                self.rejected += 1
         return count
 
     def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
@@ -112,15 +121,22 @@ class JsonExport:
         try:
             if len(text) > PARSED_BYTES_MAX:
                 raise ValueError(f"it has {len(text)} bytes, and the limit is {PARSED_BYTES_MAX}")
-            document = _parse(str(text, "utf-8", "surrogateescape"))
-            if document is not None:
-                out += delimited(field.number, self._encode(field.message_type, document))
+            try:
+                out += self._field_bytes(field, text)
+            except RecursionError:
+                out += self._field_bytes(field, JsonCursor(bytes(text)).pruned(_DEPTH_MAX))
         except (ValueError, RecursionError) as error:
             why = "it is nested too deeply" if isinstance(error, RecursionError) else error
             problem = f"invalid {field.message_type.name} in JSON: {why}"
-            self._first_problem = self._first_problem or problem
+            self.first_problem = self.first_problem or problem
             return False
         return True
+
+    def _field_bytes(self, field: Any, text: bytes | memoryview) -> bytes:
+        document = _parse(str(text, "utf-8", "surrogateescape"))
+        if document is None:
+            return b""
+        return delimited(field.number, self._encode(field.message_type, document))
 
     def _encode(self, descriptor: Any, document: object) -> bytes:
         try:

@@ -16,6 +16,7 @@ _IN_STRING = re.compile(rb'(?:[^"\\]{1,1024}+|\\.){0,256}+', re.DOTALL)
 # Everything up to the next bracket, or up to a string that is long or has escapes.
 _BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,256}+')
 _QUOTE, _OPENING, _CLOSING = ord('"'), b"[{", b"]}"
+_OBJECT_BEGIN, _OBJECT_END = b"{}"
 _NAME_BYTES_MAX = 1024
 
 
@@ -55,6 +56,22 @@ class JsonCursor:
         except IndexError:
             raise ValueError("the document is truncated") from None
         return memoryview(data)[begin : self._at]
+
+    def pruned(self, depth_max: int) -> bytes:
+        """Return the document, with ``{}`` for each object that is inside ``depth_max`` others. The
+        document must be a result of ``value``."""
+        data, out = self._data, bytearray()
+        at = copied = depth = 0
+        while (at := _end_of(_BETWEEN_BRACKETS, data, at)) < len(data):
+            if data[at] == _QUOTE:
+                at = self._end_of_string(at)
+            elif data[at] == _OBJECT_BEGIN and depth == depth_max:
+                out += data[copied:at] + b"{}"
+                at = copied = self._end_of_brackets(at)
+            else:
+                depth += (data[at] == _OBJECT_BEGIN) - (data[at] == _OBJECT_END)
+                at += 1
+        return bytes(out) + data[copied:]
 
     def end(self) -> None:
         """Check that nothing follows the cursor."""

@@ -64,7 +64,7 @@ class Port:
 
     def __init__(self, console):
         self.refused = []
-        front = WebFront(["https://app.example"], self._note, self._note, console=console)
+        front = WebFront(["https://app.example"], self._note, lambda *_: None, console=console)
         self.server = Server(on_refused=self._note, web=front)
         self.server.require_login(partial(screen, CallTable(self.server), Callers()))
         self.number = self.server.add_insecure_port("127.0.0.1:0")

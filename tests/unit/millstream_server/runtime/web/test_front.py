@@ -344,3 +344,23 @@ async def test_damaged_requests_break_nothing(broker: Broker, version: int) -> N
             client.writer.write(said)
             await turns(chance.randrange(20))
     assert (await ask(broker, version))[0] == 200
+
+
+@pytest.mark.parametrize("kind", ["application/connect+proto", "application/grpc-web"])
+async def test_a_stream_asks_nginx_not_to_buffer_it(broker: Broker, kind: str) -> None:
+    broker.willing.clear()
+    _, fields, _ = await ask(broker, 1, **STREAM | {"kind": kind})
+    assert fields[b"x-accel-buffering"] == b"no"
+
+
+async def test_some_bodies_are_served_when_too_many_arrive_at_once(broker: Broker) -> None:
+    data = request(1, body=b"{}".ljust(9_000))
+    async with AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(RawClient(broker.port)) for _ in range(3)]
+        for client in clients:
+            client.writer.write(data[:-1])
+        await until(lambda: broker.server._held.too_many)
+        for client in clients:
+            client.writer.write(data[-1:])
+        statuses = [(await response(1, client.reader))[0] for client in clients]
+    assert sorted(statuses) == [200, 200, 503]

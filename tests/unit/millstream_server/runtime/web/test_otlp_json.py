@@ -11,6 +11,8 @@ from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsSer
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.otlp.layout import Layout
+from millstream_server.broker.otlp.repair import TOO_DEEP, decode
 from millstream_server.runtime.web.otlp_json import export as json_export
 from millstream_server.runtime.web.otlp_json.export import PARSED_BYTES_MAX, JsonExport
 from millstream_server.runtime.web.otlp_json.spans import JsonCursor
@@ -200,3 +202,29 @@ def test_the_conversion_stops_at_too_many_records(monkeypatch: pytest.MonkeyPatc
 def test_the_cursor_finds_the_end_of_a_value_that_needs_several_matches(value: object) -> None:
     text = json.dumps(value).encode()
     assert JsonCursor(text + b", 1]").value() == text
+
+
+def test_the_conversion_stops_when_its_sender_has_disconnected() -> None:
+    with pytest.raises(ServiceError, match="disconnected"):
+        JsonExport(body(GOOD, GOOD), iter([False, False, False, True]).__next__)
+
+
+@pytest.mark.parametrize("depth", [50, 70, 100, 400, 5_000])
+@pytest.mark.parametrize(
+    ("opening", "closing"),
+    [
+        (rb'{"kvlistValue":{"values":[{"key":"\"{","value":', b"}]}}"),
+        (b'{"arrayValue":{"values":[', b',{"intValue":2}]}}'),
+    ],
+    ids=["maps", "lists"],
+)
+def test_a_deeply_nested_value_is_replaced_and_the_rest_of_its_record_is_kept(
+    opening: bytes, closing: bytes, depth: int
+) -> None:
+    value = opening * depth + b'{"intValue":1}' + closing * depth
+    export = JsonExport(body(b'{"body": %s, "severityText": "ERROR"}' % value))
+    request, layout = memoryview(export.take_request()), Layout()
+    list(layout.scan(request))
+    record, pruned = decode(LogRecord, request[layout.begins[0] : layout.ends[0]])
+    assert (record.severity_text, pruned) == ("ERROR", True)
+    assert TOO_DEEP.encode() in record.SerializeToString()
