@@ -10,6 +10,10 @@ measurements.
 librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
 200 lines per second each.
 
+Two more workloads measure the memory of a single node. ``rejections`` sends REQUESTS rejected
+requests of each kind to each port. ``large-exports`` sends 100 OTLP exports of 30 MB at once. In
+both, the node's memory must stay bounded and return to its earlier level, whatever JUDGE is.
+
 The exit code is 1 if a guarantee is violated. With JUDGE=safety, throughput, memory and latency are
 printed but not checked, since they need an otherwise idle machine.
 """
@@ -25,6 +29,7 @@ from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from tools.campaigns.overload.memory import MEMORY_WORKLOADS, measure_memory
 from tools.campaigns.overload.observed import Observed, observed
 from tools.campaigns.overload.sender import Tally
 from tools.campaigns.overload.workloads import WORKLOADS, Phase, run_phase
@@ -115,16 +120,17 @@ def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
 
 
 def main() -> int:
-    names = (os.environ.get("ONLY") or ",".join(WORKLOADS)).split(",")
-    if unknown := set(names) - set(WORKLOADS):
-        sys.exit(f"ONLY: unknown {', '.join(sorted(unknown))}; known: {', '.join(WORKLOADS)}")
+    known = [*WORKLOADS, *MEMORY_WORKLOADS]
+    names = (os.environ.get("ONLY") or ",".join(known)).split(",")
+    if unknown := set(names) - set(known):
+        sys.exit(f"ONLY: unknown {', '.join(sorted(unknown))}; known: {', '.join(known)}")
     senders, seconds = integer("SENDERS", 30), integer("SECONDS", 60)
     timing, rows = os.environ.get("JUDGE") != "safety", []
     with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as processes:
         # Start both processes now. Under load, the light client's process would start late.
         list(processes.map(time.sleep, (1, 1)))
         for count in map(int, (os.environ.get("NODES") or "1,3").split(",")):
-            for name in names:
+            for name in (name for name in names if name in WORKLOADS):
                 with (
                     tempfile.TemporaryDirectory(prefix="millstream-overload-") as folder,
                     observed(Path(folder), count) as nodes,
@@ -134,6 +140,9 @@ def main() -> int:
                 row = {"workload": name, "nodes": count, **row}
                 rows.append(row | {"broken": broken_promises(row, timing=timing)})
                 progress(" ".join(f"{key}={value}" for key, value in rows[-1].items()))
+    for name in (name for name in names if name in MEMORY_WORKLOADS):
+        with tempfile.TemporaryDirectory(prefix="millstream-overload-") as folder:
+            rows.append(measure_memory(Path(folder), name))
     broken = sum(len(row["broken"]) for row in rows)
     print_result({"seconds": seconds, "broken": broken, "rows": rows})
     return 1 if broken else 0
