@@ -15,6 +15,7 @@ from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.system.memory import (
     keep_big_blocks_on_the_heap,
     keep_collections_short,
+    return_free_memory_regularly,
 )
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
@@ -57,6 +58,7 @@ async def _run(
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stopping.set)
+    return_free_memory_regularly(loop.call_later)
     node = Node(config, clock=SystemClock(), files=SystemFiles())
     try:
         await node.start()

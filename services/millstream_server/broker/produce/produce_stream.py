@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.appender import Appender
@@ -148,7 +149,7 @@ class ProduceStream:
             self._admit(size, request, acks)
             pending.size = size
         except ServiceError as error:
-            rejection = error
+            rejection = without_tracebacks(error)
         transactional_id, denial = request.transactional_id, None
         if transactional_id:
             denial = self._denial(TRANSACTIONAL_ID, transactional_id)
@@ -243,6 +244,6 @@ def _fault_of(entry: Any, *, twice: bool) -> ServiceError | None:
     try:
         check_conditions(entry)
     except ServiceError as error:
-        return error
+        return without_tracebacks(error)
     sentence = unknown_field_at_top(entry)
     return ServiceError(Reason.UNSUPPORTED, sentence) if sentence else None

@@ -283,6 +283,7 @@ class Connection(asyncio.BufferedProtocol):
             if (abandon := self._exchanges.popleft().on_abandoned) is not None:
                 abandon()
         self._current = None
+        self._frames.clear()  # only the cycle collector frees the connection itself
         if self.must_log_in:
             self._transport = CLOSED
 

@@ -253,6 +253,7 @@ class ThreadExecutor:
                 self._loop.call_soon_threadsafe(self._deliver, done, result, error)
             except RuntimeError:  # the loop is closed
                 return
+            del item, job, done, result, error  # an idle thread must not keep the last request
 
     def _deliver(self, done: Callable[..., None], result: Any, error: BaseException | None) -> None:
         self._pending -= 1
