@@ -1,7 +1,7 @@
 """A transactional producer of Kafka's protocol, whose transactions all have the same epoch.
 
 Like Kafka's clients, it keeps its epoch after it has retried a request. It asks for a new epoch
-only after a failed batch or a failed EndTxn.
+only after a failed batch, a failed EndTxn or an abort by the coordinator.
 """
 
 import asyncio
@@ -137,6 +137,7 @@ class KafkaProducer:
                 if code in _IN_DOUBT:
                     self._in_doubt, self._coordinators[key] = True, None
                 elif code is not ErrorCode.concurrent_transactions:
+                    self._needs_epoch |= code is ErrorCode.invalid_producer_epoch
                     return response, code
             await client.back_off()
         raise ProducerFailed
