@@ -24,6 +24,8 @@ class Activity:
     steps: int = 0
     # The value of ``steps`` when the last transaction began.
     begun_at: int = 0
+    # The number of loops that have begun over the lists of all polls.
+    loop_count: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -77,7 +77,9 @@ class _Usage:
                 verdicts.update(dict.fromkeys(ids, True))
                 covered.update(ids)
             elif not covered.issuperset(ids) or self._is_main_loop(loop, activity):
-                verdicts.update((key, index < loop.count) for index, key in enumerate(ids))
+                # A loop without output may have failed, and lost the results that it had collected.
+                count = loop.count if loop.has_worked(now) or loop.ended_at is None else 0
+                verdicts.update((key, index < count) for index, key in enumerate(ids))
                 if 0 < loop.count <= len(ids) and not is_current_done:
                     verdicts[ids[loop.count - 1]] = None if has_later_output else False
         if None in verdicts.values():
@@ -117,6 +119,7 @@ class PollProgress:
         # The identities of the items that are delivered again, and that loops therefore skip.
         self.withdrawn: set[int] = set()
         self._usages: list[_Usage] = []
+        self._earlier_loop_count = activity.loop_count
         self._held: tuple[int, list[Item]] = -1, []
 
     def watch(self, items: list[Any]) -> list[Any]:
@@ -135,8 +138,12 @@ class PollProgress:
             return []
         return [item for usage in self._usages for item in usage.unprocessed(self.activity)]
 
-    def check_indexing(self) -> None:
-        """Raise UnclearProgressError if the application has only picked some items by index."""
+    def check_reading(self) -> None:
+        """Raise UnclearProgressError if the application has only picked some items by index, or
+        is still working on an earlier poll."""
+        is_read = any(usage.loops or usage.is_indexed for usage in self._usages)
+        if not is_read and self.activity.loop_count > self._earlier_loop_count:
+            raise UnclearProgressError("an earlier poll was read instead of the last poll")
         unread = [usage for usage in self._usages if not (usage.loops or usage.is_indexed_to_end)]
         suspects = unread if any(self._loops()) else self._usages
         if unread and any(usage.is_indexed for usage in suspects):
@@ -150,13 +157,18 @@ class PollProgress:
     def abandoned(self) -> list[Item]:
         """Like ``unprocessed``, but ignore loops after the last transaction, which only report."""
         steps, rest = self._held
-        return rest if steps == self.activity.steps else self.unprocessed()
+        has_only_begun = 0 < steps + 1 == self.activity.begun_at == self.activity.steps
+        if steps == self.activity.steps or (has_only_begun and not any(self._running())):
+            return rest
+        rest = self.unprocessed()
+        if rest and steps < 0 and not self.worked_on():
+            raise UnclearProgressError("a loop over an earlier poll was left without any output")
+        return rest
 
     def accept_current(self) -> None:
         """Count the current item of each running loop as processed."""
-        for loop in self._loops():
-            if loop.ended_at is None:
-                loop.advanced_at = -1
+        for loop in self._running():
+            loop.advanced_at = -1
 
     def worked_on(self) -> set[TopicPartition]:
         """Return the partitions of the items that a loop with output has reached."""
@@ -168,6 +180,16 @@ class PollProgress:
         loops = [loop for loop in self._loops() if not loop.is_complete]
         loop = max(reversed(loops), key=lambda loop: loop.until(sys.maxsize), default=None)
         return loop.items[loop.count - 1] if loop and 0 < loop.count <= len(loop.items) else None
+
+    def has_read_before(self, item: Item) -> bool:
+        """True if a loop in the current transaction has read earlier items of this partition."""
+        loops = (loop for loop in self._loops() if loop.began_at >= self.activity.begun_at)
+        read = (other for loop in loops for other in loop.items[: loop.count])
+        name, offset = partition_of(item), offset_of(item)
+        return any(partition_of(other) == name and offset_of(other) < offset for other in read)
+
+    def _running(self) -> Iterator[_Loop]:
+        return (loop for loop in self._loops() if loop.ended_at is None)
 
     def _loops(self) -> Iterator[_Loop]:
         return (loop for usage in self._usages for loop in usage.loops)
@@ -198,6 +220,7 @@ class PolledList(list[Any]):
         loop = _Loop(list.copy(self), activity.steps)
         loop.is_expression = _is_read_by_expression()
         self._usage.loops.append(loop)
+        activity.loop_count += 1
         try:
             for item in list.__iter__(self):
                 if withdrawn and id(item) in withdrawn:
@@ -212,9 +235,9 @@ class PolledList(list[Any]):
     def _end(self, loop: _Loop) -> None:
         loop.ended_at = now = self._progress.activity.steps
         items = self._usage.items
-        if loop.has_worked(now):
-            self._progress.is_interrupted |= not loop.is_complete
-        elif len(loop.items) == len(items) and all(map(is_, loop.items, items)):
+        if not loop.is_complete and (loop.has_worked(now) or not loop.is_expression):
+            self._progress.is_interrupted = True
+        if len(loop.items) == len(items) and all(map(is_, loop.items, items)):
             loop.items = items  # Nested loops must not keep a copy for each record.
 
     def __getitem__(self, index: Any) -> Any:

@@ -41,6 +41,10 @@ class FailedRecord(NamedTuple):
     offset: int
     # The partition's origin at that time.
     origin: OffsetAndEpoch | None
+    # True if the abort has also dropped the output of earlier records of the partition.
+    has_predecessors: bool
+    # ``Activity.loop_count`` at that time.
+    loop_count: int
 
 
 def check_config(config: ConsumerConfig) -> None:
@@ -71,9 +75,9 @@ class TransactionOffsets:
         self._settled: dict[TopicPartition, int | None] = {}
         # The positions at which the application chose the offsets itself.
         self._explicit: dict[TopicPartition, OffsetAndEpoch | None] = {}
-        # The last transaction with explicit offsets, as its ``begun_at``.
-        self._explicit_in = -1
-        self._has_whole_poll = self._has_warned = False
+        # The last transactions with explicit offsets and with the whole poll, as ``begun_at``.
+        self._explicit_in = self._whole_poll_in = -1
+        self._has_warned = False
         self._stalled_polls = 0
         # Why the progress in an earlier poll is unknown, or empty.
         self._unclear = ""
@@ -112,7 +116,7 @@ class TransactionOffsets:
 
     def sought(self, partition: Partition) -> None:
         """Note that the application has chosen a partition's position."""
-        self.rewound = False
+        self.rewound, self._unclear = False, ""
         self._settled[partition.name] = None
         if self._failed is None:
             partition.skipped.clear()
@@ -124,7 +128,7 @@ class TransactionOffsets:
         if not (self.is_watching and any(lists)):
             return lists
         self.progress = progress = PollProgress(self.activity)
-        self._settled, self._has_whole_poll = {}, False
+        self._settled, self._whole_poll_in = {}, -1
         return list(map(progress.watch, lists))
 
     def polled(self) -> None:
@@ -193,8 +197,18 @@ class TransactionOffsets:
             raise _misuse(
                 "an abort has rewound the consumer; discard its earlier records, and poll again"
             )
-        self._failed = None
+        skipped = self.take_skipped()
         if given is None:
+            # After another loop over the aborted poll, the earlier records have their output again.
+            if (
+                skipped
+                and skipped.has_predecessors
+                and skipped.loop_count == self.activity.loop_count
+            ):
+                raise _misuse(
+                    "the seek past the failed record would also commit the aborted records before "
+                    f"it; poll first, {_ADVICE}"
+                )
             offsets = self._processed_offsets(in_poll=in_poll, ends_block=ends_block)
         else:
             offsets = dict(given)
@@ -227,7 +241,9 @@ class TransactionOffsets:
             ) from None
         excluded = self._left_to_application(has_explicit) if ends_block else set()
         if ends_block and not (limits or has_explicit):
-            self._note_whole_poll()
+            if self._has_output:
+                self._warn_if_poll_is_committed()
+            self._whole_poll_in = self.activity.begun_at
         offsets = {}
         for name, partition in self._partitions.items():
             position = partition.processed if in_poll else partition.position
@@ -245,7 +261,7 @@ class TransactionOffsets:
             return []
         try:
             if ends_block:
-                progress.check_indexing()
+                progress.check_reading()
             else:
                 progress.accept_current()
             rest = self._unsettled(progress.unprocessed())
@@ -264,7 +280,7 @@ class TransactionOffsets:
             if self.progress is not None:
                 for name in self._partitions.keys() - self.progress.worked_on():
                     self._explicit[name] = self._partitions[name].position
-        elif self.activity.steps > self.activity.begun_at:
+        elif self._has_output:
             self._explicit.clear()
         # A later block without output or new records must not override the offsets either.
         return {
@@ -274,24 +290,30 @@ class TransactionOffsets:
             or (name in self._partitions and self._partitions[name].position == position)
         }
 
-    def _note_whole_poll(self) -> None:
-        """Warn if output follows a poll's offsets, as it does in a loop over a copy of the poll."""
-        activity = self.activity
-        is_late = self._has_whole_poll and activity.steps > activity.begun_at
-        if is_late and self.progress is not None and not self._has_warned:
+    @property
+    def _has_output(self) -> bool:
+        return self.activity.steps > self.activity.begun_at
+
+    def _warn_if_poll_is_committed(self) -> None:
+        """Warn if work follows a poll's offsets, as it does in a loop over a copy of the poll."""
+        if (
+            self._whole_poll_in not in (-1, self.activity.begun_at)
+            and self.progress is not None
+            and not self._has_warned
+        ):
             self._has_warned = True
             _log.warning(
                 "an earlier transaction has committed the offsets of the whole poll; if this "
-                "transaction processes more of its records, a crash loses them: %s",
+                "transaction processes more of its records, an abort or a crash loses them: %s",
                 _ADVICE,
             )
-        self._has_whole_poll = True
 
     def rewinding(self, iterated: Partition | None, *, in_poll: bool) -> None:
         """Note that all partitions are about to return to their committed offsets.
 
         ``iterated`` is the partition of the last record, if the application reads single records.
         """
+        self._warn_if_poll_is_committed()
         self._failed = self._current_record(iterated) or self._failed
         self.progress, self._unclear, self._stalled_polls = None, "", 0
         self._explicit.clear()
@@ -303,13 +325,17 @@ class TransactionOffsets:
         self.rewound = self.rewound or (not in_poll and (has_records or self._has_unsent()))
 
     def _current_record(self, iterated: Partition | None) -> FailedRecord | None:
+        loops = self.activity.loop_count
         if self.progress is not None:
             record = self.progress.current()
             partition = None if record is None else self._partitions.get(partition_of(record))
             if partition is not None and isinstance(record, ConsumerRecord):
-                return FailedRecord(partition, record.offset, partition.origin)
-        elif iterated is not None and iterated.position is not None:
-            return FailedRecord(iterated, iterated.position.offset - 1, iterated.origin)
+                has_earlier = self.progress.has_read_before(record)
+                return FailedRecord(partition, record.offset, partition.origin, has_earlier, loops)
+        elif iterated is not None and iterated.position and iterated.processed:
+            has_earlier = self._has_output and iterated.processed.offset > (iterated.accounted or 0)
+            offset = iterated.position.offset - 1
+            return FailedRecord(iterated, offset, iterated.origin, has_earlier, loops)
         return None
 
     def _has_unsent(self) -> bool:

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
+from functools import partial
 from inspect import isasyncgen, isawaitable, iscoroutine, iscoroutinefunction, isgenerator
 from typing import Any, Protocol
 
@@ -59,8 +60,9 @@ async def run_async(
     """Process records in the calling task."""
     if not iscoroutinefunction(consumer._poll_records):
         raise InvalidRequestError("an AsyncProducer processes an AsyncConsumer, not a Consumer")
-    with _raw_records(consumer) as deserialize:
+    with _raw_records(consumer) as deserialize, _collecting_sends(producer) as sends:
         while not state.must_stop:
+            sends.clear()
             try:
                 await producer.init_transactions()
                 records = await consumer._poll_records(state.limit, POLL_MS)
@@ -68,6 +70,7 @@ async def run_async(
                     with _calling(producer, consumer, state):
                         for result in state.calls(records, deserialize):
                             _check_has_run(await _awaitable(result))
+                            _check_awaited(sends)
             except Exception as error:  # noqa: BLE001 - raised again unless it can be retried
                 await asyncio.sleep(state.failed(error))
                 continue
@@ -99,6 +102,30 @@ def _calling(
         raise
     if state.rest:
         consumer._give_back(list(state.rest))
+
+
+@contextmanager
+def _collecting_sends(producer: _Async) -> Iterator[list[Any]]:
+    """Collect the coroutines of the producer's sends. Outside ``process``, they stay unwrapped."""
+    sends: list[Any] = []
+
+    def collect(method: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        sends.append(method(*arguments, **options))
+        return sends[-1]
+
+    methods = {name: getattr(producer, name) for name in ("send", "send_and_wait", "send_many")}
+    vars(producer).update({name: partial(collect, method) for name, method in methods.items()})
+    try:
+        yield sends
+    finally:
+        vars(producer).update(methods)
+
+
+def _check_awaited(sends: list[Any]) -> None:
+    """Reject a send that has not finished, because the offset would be committed without it."""
+    while sends:
+        if getattr(sends.pop(), "cr_frame", None) is not None:
+            raise WrongHandlerError("the function must await producer.send before it returns")
 
 
 def _check_has_run(result: object) -> None:

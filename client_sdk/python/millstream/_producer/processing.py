@@ -8,7 +8,9 @@ This module does no I/O.
 
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
+from inspect import signature
 from typing import Any, Protocol
 
 from millstream._client.retry import Backoff
@@ -77,8 +79,9 @@ class Processing:
         max_attempts: int,
         stop: StopSignal | None,
     ) -> None:
-        if not callable(handler) or not (on_error is None or callable(on_error)):
-            raise InvalidRequestError("the handler and on_error must be functions")
+        _check_signature("handler", handler, "record")
+        if on_error is not None:
+            _check_signature("on_error", on_error, "record", "error")
         if max_attempts < 1:
             raise InvalidRequestError(f"max_attempts is {max_attempts}, but must be at least 1")
         self._handler, self._on_error = handler, on_error
@@ -173,13 +176,14 @@ class Processing:
             else:  # The record may succeed in a transaction of its own.
                 self._failures.setdefault(_key(taken[-1]), _Failure(0, error))
         elif _is_transient(error):
-            _log.warning("processing continues at the committed offsets after %s", error)
+            _log.warning("retrying from the committed offsets after %s", error)
             if len(taken) > 1:  # The transaction may have been too large for a buffer or a timeout.
                 self.limit = len(taken) // 2
         elif not taken:
             raise error
         elif is_from_handler or len(taken) == 1:
-            self._blame(taken[-1], error)
+            if not self._blame(taken[-1], error):
+                return 0
         else:  # A broker has rejected some output. Smaller transactions find its input record.
             self.limit = len(taken) // 2
             return 0
@@ -191,13 +195,14 @@ class Processing:
         is_aborted = isinstance(error, TransactionAbortedError) and not error.retriable
         return is_aborted and not is_outage and self._call_ms >= self._timeout_ms
 
-    def _blame(self, record: ConsumerRecord, error: Exception) -> None:
+    def _blame(self, record: ConsumerRecord, error: Exception) -> bool:
+        """Count a failed attempt, and return True if the handler gets another attempt."""
         failure = self._failures.setdefault(_key(record), _Failure(0, error))
         if failure.attempts >= self._max_attempts:
             error.add_note(f"on_error has failed for {_name(record)}, which is not committed")
             raise error
         failure.attempts, failure.error = failure.attempts + 1, error
-        _log.warning(
+        _log.info(
             "attempt %d of %d has failed for %s: %r",
             failure.attempts,
             self._max_attempts,
@@ -206,6 +211,16 @@ class Processing:
         )
         if len(self._failures) > _FAILURES_MAX:
             del self._failures[next(iter(self._failures))]
+        return failure.attempts < self._max_attempts
+
+
+def _check_signature(name: str, function: Callable[..., Any], *arguments: str) -> None:
+    """Reject a function whose every call would fail, and turn its record into a dead letter."""
+    try:
+        with suppress(ValueError):  # Some built-in functions have no signature.
+            signature(function, follow_wrapped=False).bind(*arguments)
+    except TypeError as error:
+        raise WrongHandlerError(f"cannot call {name}({', '.join(arguments)}): {error}") from None
 
 
 def _is_final(error: Exception) -> bool:

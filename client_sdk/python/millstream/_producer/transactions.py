@@ -40,6 +40,7 @@ _EPOCH_IS_GONE = (
     InvalidTransactionStateError,
     TransactionAbortedError,
 )
+_KEEP_WAITING = "; call {}_transaction() to keep waiting"
 # The task of a commit or an abort. Its result is the error, or None after a success.
 _Ending = asyncio.Task[MillstreamError | None]
 
@@ -347,7 +348,7 @@ class Transactions:
         if not task.done():
             cause = "" if self._last_error is None else f", after {self._last_error}"
             raise TimedOutError(
-                f"the {verb} is still in progress{cause}; call {verb}_transaction() to keep waiting"
+                f"the {verb} is still in progress{cause}{_KEEP_WAITING.format(verb)}"
             )
         if task.cancelled():
             raise ClientClosedError(
@@ -386,7 +387,12 @@ def report_outage(error: BaseException) -> None:
     """
     for kind in (_AbortedByTimeoutError, _AbortedByOutageError, _AbortedByFullBufferError):
         if isinstance(error, MillstreamError) and error.code == kind.code:
-            raise kind(error.message, indeterminate=False, details=error.details) from error
+            cause = error.message.removesuffix(_KEEP_WAITING.format("abort"))
+            raise kind(
+                f"{cause}; the consumer will deliver its records again",
+                indeterminate=False,
+                details=error.details,
+            ) from error
 
 
 def _milliseconds(timeout: float | None) -> int | None:

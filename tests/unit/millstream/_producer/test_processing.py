@@ -213,6 +213,16 @@ async def test_a_handler_whose_code_would_not_run_is_rejected(world):
     async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
         with pytest.raises(TypeError, match="async functions"):
             await producer.process(consumer, print)
+        with pytest.raises(TypeError, match=r"cannot call handler\(record\)"):
+            await producer.process(consumer, lambda record, producer: None, on_error=print)
+        forgotten = []
+
+        async def without_await(record):
+            forgotten.append(producer.send(world.sink, record.value))
+
+        with pytest.raises(TypeError, match="must await"):
+            await producer.process(consumer, without_await)
+        forgotten[0].close()
     assert uncommitted(world) == [b"a"]
 
 
@@ -433,6 +443,82 @@ def test_a_seek_past_a_failed_record_skips_only_that_record(world, is_iterating)
             except ValueError:
                 consumer.seek(TopicPartition(record.topic, record.partition), record.offset + 1)
     assert world.output() == [b"1", b"2", b"5", b"6"]
+
+
+def dead_letter_after_a_seek(consumer, block, send):
+    try:
+        with block():
+            for record in consumer.consume(4):
+                send(int(record.value))
+    except ValueError:
+        consumer.seek(TopicPartition(record.topic, record.partition), record.offset + 1)
+        with block():
+            send("dead letter")
+
+
+def failure_before_the_block(consumer, block, send):
+    with suppress(ValueError):
+        send([int(record.value) for record in consumer.consume(4)])
+    with block():
+        consumer.consume(4, timeout=0)
+
+
+def failure_caught_in_the_block(consumer, block, send):
+    for _ in range(10):
+        with block(), suppress(ValueError):
+            send([int(record.value) for record in consumer.consume(4)])
+
+
+def poll_in_advance(consumer, block, send):
+    for records in (consumer.consume(1), consumer.consume(3)):
+        with block():
+            send([record.value for record in records])
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        dead_letter_after_a_seek,
+        failure_before_the_block,
+        failure_caught_in_the_block,
+        poll_in_advance,
+    ],
+)
+def test_a_program_that_would_drop_records_is_rejected(world, program):
+    world.feed(b"1", b"2", b"bad", b"4")
+    with (
+        world.producer() as producer,
+        world.consumer() as consumer,
+        pytest.raises(InvalidTransactionStateError, match=r"use producer\.process"),
+    ):
+        program(
+            consumer,
+            lambda: producer.transaction(consumer),
+            lambda value: producer.send(world.sink, str(value)),
+        )
+    assert (world.output(), uncommitted(world)) == ([], [b"1", b"2", b"4", b"bad"])
+
+
+def test_one_transaction_per_record_can_write_a_dead_letter_after_a_seek(world):
+    world.feed(b"1", b"2", b"bad", b"4", b"5")
+    with world.producer() as producer, world.consumer() as consumer:
+        for record in itertools.islice(consumer, 5):
+            try:
+                with producer.transaction(consumer):
+                    producer.send(world.sink, record.value)
+                    int(record.value)
+            except ValueError:
+                consumer.seek(TopicPartition(record.topic, record.partition), record.offset + 1)
+                with producer.transaction(consumer):
+                    producer.send(world.sink, b"dead")
+    assert (world.output(), uncommitted(world)) == ([b"1", b"2", b"4", b"5", b"dead"], [])
+
+
+def test_several_transactions_for_a_copy_of_a_poll_cause_a_warning(world, caplog):
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        run(each_record, world, producer, consumer, sorted(consumer.consume(8)), crash_at=1)
+    assert caplog.text.count("offsets of the whole poll") == 1
 
 
 def test_a_poll_behaves_like_a_list(world):
