@@ -53,7 +53,9 @@ def pytest_runtest_teardown(item):
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionfinish(session):
     """Limit the teardown after an interrupted run, and the wait for threads at the exit."""
-    if (settings := session.config.stash.get(_SETTINGS, None)) is not None:
+    settings = session.config.stash.get(_SETTINGS, None)
+    # A worker of xdist stays until all workers have finished, and is then stopped by xdist.
+    if settings is not None and not hasattr(session.config, "workerinput"):
         _schedule_exit(session.config, settings)
 
 
