@@ -2,7 +2,7 @@
 
 Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median), SECONDS (the time
 per producer latency), ONLY (``speed`` or ``scaling``). The run needs grep, jq and temporary disk
-space of 2.3 times MEGABYTES, plus 300 MB. It fails if a search returns the wrong number of hits,
+space of 2.3 times MEGABYTES, plus 700 MB. It fails if a search returns the wrong number of hits,
 but not if it misses a target.
 """
 

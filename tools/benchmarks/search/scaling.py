@@ -17,27 +17,29 @@ _ORDERS = {"oldest first": False, "newest first": True}
 # cost that grew with hits times partitions would be a hundred times as high.
 _PARTITIONS_GROWTH_MAX = 2
 _HITS_GROWTH_MAX = 1.25
+# A slow disk needs minutes to create thousands of logs.
+_LOADING_MS = 600_000
 
 
 def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
-    """Return all lines of topics whose partitions were written at the same time. Raises
+    """Search topics whose partitions were written at the same time. Raises
     WrongHitsError."""
     per_hit_s = {}
-    with Admin(bootstrap_servers=node.address) as admin:
-        for partitions, hits in product(_PARTITIONS, _HITS):
-            topic = f"spread-{partitions}-{hits}"
-            admin.create_topics([NewTopic(topic, partitions=partitions)])
-            _deal_out(node.address, topic, partitions, lines, hits)
-            for order, newest_first in _ORDERS.items():
-                name = f"all lines of {partitions:,} partitions, {order}"
-                before_s = _cpu_seconds_with_workers(node)
-                results = search(topic, newest_first=newest_first, bootstrap_servers=node.address)
-                if (found := sum(1 for _ in results)) != hits:
-                    raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
-                cpu_s = _cpu_seconds_with_workers(node) - before_s
-                report.add(name, cpu_seconds=round(cpu_s, 2), hits=hits)
-                per_hit_s[order, partitions, hits] = cpu_s / hits
-            admin.delete_topics([topic])
+    records = list(lines.generate(max(_HITS), gap_ms=10))
+    for partitions in _PARTITIONS:
+        topic = f"spread-{partitions}"
+        _deal_out(node.address, topic, partitions, records)
+        for hits, (order, newest_first) in product(_HITS, _ORDERS.items()):
+            name, since_ms = f"{partitions:,} partitions, {order}", records[-hits][0]
+            before_s = _cpu_seconds_with_workers(node)
+            results = search(
+                topic, since=since_ms, newest_first=newest_first, bootstrap_servers=node.address
+            )
+            if (found := sum(1 for _ in results)) != hits:
+                raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
+            cpu_s = _cpu_seconds_with_workers(node) - before_s
+            report.add(name, cpu_seconds=round(cpu_s, 2), hits=hits)
+            per_hit_s[order, partitions, hits] = cpu_s / hits
     (few_hits, many_hits), fewest, most = _HITS, _PARTITIONS[0], _PARTITIONS[-1]
     for order in _ORDERS:
         largest_s = per_hit_s[order, most, many_hits]
@@ -53,11 +55,21 @@ def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
         )
 
 
-def _deal_out(address: str, topic: str, partitions: int, lines: Lines, count: int) -> None:
-    progress(f"writing {count:,} lines to {partitions:,} partitions")
-    with Producer(bootstrap_servers=address, linger_ms=1000) as producer:
-        for number, (timestamp_ms, value) in enumerate(lines.generate(count, gap_ms=10)):
-            producer.send(topic, value, timestamp_ms=timestamp_ms, partition=number % partitions)
+def _deal_out(address: str, topic: str, partitions: int, records: list[tuple[int, bytes]]) -> None:
+    """Write one partition after another, so that the batches of all topics have the same size."""
+    progress(f"writing {len(records):,} lines to {partitions:,} partitions")
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic(topic, partitions=partitions)])
+    with Producer(
+        bootstrap_servers=address,
+        linger_ms=100,
+        batch_size=16_384,
+        max_block_ms=_LOADING_MS,
+        delivery_timeout_ms=_LOADING_MS,
+    ) as producer:
+        for partition in range(partitions):
+            for timestamp_ms, value in records[partition::partitions]:
+                producer.send(topic, value, timestamp_ms=timestamp_ms, partition=partition)
         if failed := producer.flush().failed:
             raise RuntimeError(f"{failed} records for {topic} failed")
 
