@@ -95,10 +95,17 @@ def ends_and_times(data: bytes, count: int) -> tuple[list[int], list[int]]:
             at, end = start + 1, start + length
         ends.append(end)
         try:
-            time = _SIGNED[low] if (low := data[at]) < 0x80 else _number(data, at)[0]
+            if (time := data[at]) >= 0x80:
+                time += data[at + 1] * 128 - 128
+            if time >= 0x4000:
+                time += data[at + 2] * 0x4000 - 0x4000
+            if time < 0x200000:
+                time = ~(time >> 1) if time & 1 else time >> 1
+            elif abs(time := _number(data, at)[0]) > _TIME_DELTA_MS_MAX:
+                time = 0
         except (IndexError, CorruptRecordsError):
             time = 0
-        times.append(time if abs(time) <= _TIME_DELTA_MS_MAX else 0)
+        times.append(time)
     return ends, times
 
 

@@ -6,7 +6,6 @@ The methods raise the errors of ``millstream.record``, which are ValueErrors.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Protocol
 
 from millstream.record import BatchHeader, Columns
 from millstream.v1.record_pb2 import HeaderColumns, Records
@@ -24,20 +23,32 @@ _ABSENT = range(0)
 
 def batch_records(payload: memoryview, header: BatchHeader) -> "BatchRecords":
     """Return the records of an uncompressed payload."""
+    if header.record_count <= _FEW:
+        return BatchRecords(payload, header)
     return (_KafkaRecords if header.is_kafka else _ColumnarRecords)(payload, header)
 
 
-class BatchRecords(Protocol):
-    """The records of one batch."""
+class BatchRecords:
+    """The records of one batch. This class decodes all of them, which its subclasses avoid."""
+
+    def __init__(self, payload: memoryview, header: BatchHeader) -> None:
+        self._payload = payload
+        self._header = header
 
     def candidates(
         self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
     ) -> Iterator[Fields]:
         """Yield the records at these offsets that cover these positions of the payload, and
         possibly others at these offsets. Without positions, yield all records at the offsets."""
+        columns = columns_of(bytes(self._payload), self._header)
+        indexes = _indexes(self._header, columns.offset_deltas, offsets)
+        return (_fields(columns, index) for index in (reversed(indexes) if backwards else indexes))
 
     def time_deltas_ms(self, offsets: range) -> Sequence[int]:
         """Return the timestamp deltas of the records at these offsets."""
+        times, offset_deltas = times_of(bytes(self._payload), self._header)
+        indexes = _indexes(self._header, offset_deltas, offsets)
+        return times[indexes.start : indexes.stop] if times else [0] * len(indexes)
 
 
 def _indexes(header: BatchHeader, offset_deltas: Sequence[int] | None, offsets: range) -> range:
@@ -61,11 +72,10 @@ def _fields(columns: Columns, index: int) -> Fields:
     )
 
 
-class _KafkaRecords:
+class _KafkaRecords(BatchRecords):
     def __init__(self, payload: memoryview, header: BatchHeader) -> None:
-        self._payload = bytes(payload)
-        self._header = header
-        self._ends, self._times = kafka_records.ends_and_times(self._payload, header.record_count)
+        super().__init__(payload, header)
+        self._ends, self._times = kafka_records.ends_and_times(bytes(payload), header.record_count)
 
     def candidates(
         self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
@@ -81,27 +91,23 @@ class _KafkaRecords:
         for first in firsts[::direction]:
             group = range(first, min(first + length, indexes.stop))
             data = self._payload[ends[first - 1] if first else 0 : ends[group[-1]]]
-            columns = kafka_records.decode(data, len(group), "replace")
-            for index in group[::direction]:
-                _, _, key, value, headers = _fields(columns, index - first)
-                yield self._times[index], index, key, value, headers
+            keys, values, _, headers, _ = kafka_records.decode(bytes(data), len(group), "replace")
+            times, headers = self._times[first : group.stop], headers or [()] * len(group)
+            records = list(zip(times, group, keys or (), values or (), headers, strict=True))
+            yield from records[::direction]
 
     def time_deltas_ms(self, offsets: range) -> Sequence[int]:
         indexes = _indexes(self._header, None, offsets)
         return self._times[indexes.start : indexes.stop]
 
 
-class _ColumnarRecords:
-    def __init__(self, payload: memoryview, header: BatchHeader) -> None:
-        self._payload = payload
-        self._header = header
-
+class _ColumnarRecords(BatchRecords):
     def candidates(
         self, offsets: range, positions: Sequence[int] | None, *, backwards: bool
     ) -> Iterator[Fields]:
         header, direction = self._header, -1 if backwards else 1
         is_whole = offsets.start <= header.base_offset and header.next_offset <= offsets.stop
-        if header.record_count > _FEW and not (is_whole and positions is None):
+        if positions is not None or not is_whole:
             try:
                 located = _LocatedColumns(self._payload, header.record_count)
             except _UnusualLayoutError:
@@ -112,14 +118,7 @@ class _ColumnarRecords:
                     covering = located.covering(positions)
                     indexes = sorted([index for index in covering if index in indexes])
                 return map(located.at, indexes[::direction])
-        columns = columns_of(bytes(self._payload), header)
-        indexes = _indexes(header, columns.offset_deltas, offsets)
-        return (_fields(columns, index) for index in indexes[::direction])
-
-    def time_deltas_ms(self, offsets: range) -> Sequence[int]:
-        times, offset_deltas = times_of(bytes(self._payload), self._header)
-        indexes = _indexes(self._header, offset_deltas, offsets)
-        return times[indexes.start : indexes.stop] if times else [0] * len(indexes)
+        return super().candidates(offsets, positions, backwards=backwards)
 
 
 class _UnusualLayoutError(Exception):

@@ -134,6 +134,20 @@ def test_a_payload_that_splits_a_column_into_several_fields_is_searched():
     assert (hit.record.offset, hit.record.value) == (2, b"needle")
 
 
+def test_kafka_records_keep_their_timestamps_whatever_the_size_of_their_numbers():
+    deltas_ms = [
+        sign * (1 << bits) - less for bits in range(36) for sign in (1, -1) for less in (1, 0)
+    ]
+    records = [
+        (offset, NOW_MS + delta_ms, None, b"x" * (1, 100, 9000)[offset % 3], [])
+        for offset, delta_ms in enumerate(deltas_ms)
+    ]
+    request = pb.SearchSpanRequest(end_offset=len(records), **ALL)
+    data = framed(stored_kafka_batch(records))
+    hits = scan(data, request, log_append_time=False, is_late=bool).hits
+    assert sorted(map(record_of, hits)) == records
+
+
 def test_counts_are_grouped_by_field_and_time_bucket():
     log = StoredLog(Random(1))
     response = log.scan(count={"fields": ["key"], "interval_ms": 20, "origin_ms": NOW_MS + 5})
