@@ -13,6 +13,8 @@ _plain = struct.Struct(">xI").pack
 # A message is small if it has at most these sizes before and after decompression.
 _SMALL_PACKED_BYTES_MAX = 4 * 1024
 _SMALL_UNPACKED_BYTES_MAX = 256 * 1024
+# A body is kept in parts, because many large buffers that grow side by side fragment the heap.
+_BODY_PART_BYTES = 64 * 1024
 
 #: Decompresses a message to at most the given number of bytes. Raises MessageFault.
 Decompress = Callable[[bytes, int], bytes]
@@ -232,15 +234,20 @@ class BodyReader(MessageReader):
         self._have += len(data)
         if self._have > self.bytes_max:
             self._body.clear()
+            self._parts.clear()
             raise too_large(self._have, self.bytes_max)
         self._body += data
+        if len(self._body) >= _BODY_PART_BYTES:
+            self._parts.append(bytes(self._body))
+            self._body.clear()
         return []
 
     def last(self) -> bytes:
         """See ``MessageReader``."""
-        body, self._body, self._have = bytes(self._body), bytearray(), 0
+        body = b"".join((*self._parts, self._body))
+        self.clear()
         return body
 
     def clear(self) -> None:
         """Discard the bytes that have arrived."""
-        self._body, self._have = bytearray(), 0
+        self._parts, self._body, self._have = [], bytearray(), 0
