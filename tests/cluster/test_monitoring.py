@@ -8,9 +8,11 @@ import math
 import re
 import resource
 import shutil
+import ssl
 import threading
 import time
 from collections.abc import Iterator, Mapping
+from http.client import HTTPSConnection
 from pathlib import Path
 from typing import Any
 
@@ -95,6 +97,14 @@ class Watched:
             stop.set()
             thread.join()
 
+    def export_malformed_logs(self) -> None:
+        context = ssl.create_default_context(cafile=self.authority.ca)
+        context.load_cert_chain(*self.authority.issue("shipper"))
+        address = self.cluster.bootstrap_servers.split(",")[0]
+        with contextlib.closing(HTTPSConnection(address, context=context)) as connection:
+            connection.request("POST", "/v1/logs", b"{", {"content-type": "application/json"})
+            assert connection.getresponse().status == 400
+
     @contextlib.contextmanager
     def transaction(self) -> Iterator[None]:
         """Keep a transaction with one record open, and commit it at the end."""
@@ -163,6 +173,7 @@ def hurried_rules() -> dict[str, Any]:
         rule["expr"] = (
             rule["expr"].replace("[1h]", "[20s]").replace("lag_seconds) > 300", "lag_seconds) > 1")
         )
+        rule["expr"] = rule["expr"].replace("[10m]", "[10s]")
         if "Transaction" in rule["alert"]:
             rule["expr"] = re.sub(r"> \d+", "> 1", rule["expr"])
     return rules
@@ -197,6 +208,9 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         wait_overview(viewer, "Healthy", "None")
         seen |= prometheus.wait_firing("CertificateExpires")
         prometheus.wait_quiet("CertificateExpires")
+
+        watched.export_malformed_logs()
+        seen |= prometheus.wait_firing("OtlpLogsRejected")
 
         # Exhaust resources while all nodes are running.
         pid = cluster.pid("coordinator-1")
