@@ -7,6 +7,7 @@ from contextvars import Context, ContextVar, copy_context
 from typing import Any, TypeVar
 
 from millstream.transport.time_budget import Share
+from millstream.transport.tracebacks import without_tracebacks
 
 _Result = TypeVar("_Result")
 _share: ContextVar[Share | None] = ContextVar("share", default=None)
@@ -84,7 +85,10 @@ class _Turn:
 
 
 class _Metered(Coroutine[Any, Any, _Result]):
-    """Runs a step of a coroutine if the budget allows it, and otherwise waits for a turn first."""
+    """Runs a step of a coroutine if the budget allows it, and otherwise waits for a turn first.
+
+    A task that is cancelled, usually because its client has disconnected, keeps no traceback.
+    """
 
     __slots__ = ("_has_turn", "_new", "_share", "_work")
 
@@ -97,20 +101,30 @@ class _Metered(Coroutine[Any, Any, _Result]):
 
     def send(self, value: None) -> Any:
         new, self._new = self._new, False
-        if self._has_turn:
-            awaited = self._work.send(None)
-        elif (budget := self._share.budget).enter():
-            try:
+        try:
+            if self._has_turn:
                 awaited = self._work.send(None)
-            finally:
-                budget.leave()
-        else:
-            awaited = _Turn(self._share, new=new)
+            elif (budget := self._share.budget).enter():
+                try:
+                    awaited = self._work.send(None)
+                finally:
+                    budget.leave()
+            else:
+                awaited = _Turn(self._share, new=new)
+        except asyncio.CancelledError as cancelled:
+            without_tracebacks(cancelled)
+            raise
         self._has_turn = type(awaited) is _Turn
         return awaited
 
     def throw(self, *error: Any) -> Any:
-        awaited = self._work.throw(*error)
+        try:
+            awaited = self._work.throw(*error)
+        except asyncio.CancelledError as cancelled:
+            without_tracebacks(cancelled)
+            raise
+        finally:
+            del error  # its traceback refers to this frame
         self._has_turn = type(awaited) is _Turn
         return awaited
 

@@ -11,7 +11,6 @@ from millstream.transport.header_fields import Fields, encode_fields
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.stream import Stream
 from millstream.transport.time_budget import Share
-from millstream.transport.tracebacks import release_traceback
 
 
 class Http2Exchange:
@@ -44,7 +43,6 @@ class Http2Exchange:
         )
         self._arrived = asyncio.Event()
         self.task = start_client_task(share, answer(request, self))
-        self.task.add_done_callback(_answered)
 
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``."""
@@ -86,8 +84,3 @@ class Http2Exchange:
         if not self._lost:
             self._outbox.data(self.stream.outbox, data)
             self._end_stream(self.stream, b"")
-
-
-def _answered(task: asyncio.Task[None]) -> None:
-    if task.cancelled():  # its traceback refers to the exchange, and to the body
-        release_traceback(task)

@@ -133,7 +133,6 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self.task.add_done_callback(self._handler_ended)
 
     def _handler_ended(self, _: object) -> None:
-        self.task = None  # a cancelled task keeps its traceback, which refers to this call
         self._connection.call_ended(self)
 
     # From the stream

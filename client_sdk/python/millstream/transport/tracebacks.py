@@ -30,9 +30,9 @@ def without_tracebacks(error: _Error) -> _Error:
 
 
 def release_traceback(finished: asyncio.Future[Any]) -> None:
-    """Remove the tracebacks of a task that has failed or was cancelled. A task has a reference of
+    """Remove the tracebacks of a task that has failed. A task has a reference of
     its own to the traceback, until its result is requested."""
     try:
         finished.result()
-    except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - the task keeps its error
+    except Exception as error:  # noqa: BLE001 - the task keeps its error
         without_tracebacks(error)
