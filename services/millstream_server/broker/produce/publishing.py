@@ -46,9 +46,8 @@ async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Res
     """Run calls concurrently, within the client's share of the time budget. If any fail, the error
     of the first is raised after all have finished."""
     tasks = [start_subtask(call) for call in calls]
-    for task, outcome in zip(
-        tasks, await asyncio.gather(*tasks, return_exceptions=True), strict=True
-    ):
+    outcomes = await asyncio.gather(*tasks, return_exceptions=True)
+    for task, outcome in zip(tasks, outcomes, strict=True):
         if isinstance(outcome, ServiceError):
             release_traceback(task)
     return [task.result() for task in tasks]
