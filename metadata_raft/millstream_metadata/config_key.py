@@ -1,5 +1,6 @@
 """The definition of one topic setting, and the parsing of its values."""
 
+import re
 from difflib import get_close_matches
 
 from msgspec import Struct
@@ -8,6 +9,9 @@ from millstream_protocol.errors import Reason, ServiceError
 
 INT32_MAX = 2**31 - 1
 INT64_MAX = 2**63 - 1
+_UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+# A capital M is excluded, because it may mean months.
+_DURATION = re.compile(r"(\d{1,9}(?:\.\d+)?) ?(m|(?i:[shdw]|(?:second|minute|hour|day|week)s?))")
 
 
 class ConfigKey(Struct, frozen=True):
@@ -44,10 +48,19 @@ class ConfigKey(Struct, frozen=True):
         try:
             number = int(text.strip())
         except ValueError:
-            raise self._refusal(text, "is not an integer") from None
+            raise self._refusal(text, f"is not an integer{self._unit_hint(text)}") from None
         if not self.minimum <= number <= self.maximum:
             raise self._refusal(text, f"is not between {self.minimum} and {self.maximum}")
         return number
+
+    def _unit_hint(self, text: str) -> str:
+        """Explain the unit of a time, so that the user does not correct ``90d`` to ``90``."""
+        if not self.name.endswith(".ms"):
+            return ""
+        if match := _DURATION.fullmatch(text.strip()):
+            value = round(float(match[1]) * _UNITS_MS[match[2][0].casefold()])
+            return f": the unit is milliseconds, so write {value} for {match[0]}"
+        return f": the unit is milliseconds, and one day is {_UNITS_MS['d']}"
 
     def _parse_words(self, text: str) -> str:
         if self.several and not text.strip():

@@ -82,7 +82,12 @@ def test_a_setting_shows_its_origin_and_can_be_changed_and_removed(page, admin):
     row = rows(page, "settings").filter(has=button(page, "Change retention.ms"))
     expect(cells(row).nth(2)).to_have_text("Cluster")
     dialog = open_dialog(page, "Change retention.ms")
+    field(dialog, "Value").fill("2h")
+    field(dialog, "Type tuned to confirm").fill("tuned")
+    button(dialog, "Save").click()
+    expect(dialog).to_contain_text("write 7200000 for 2h")
     field(dialog, "Value").fill("7200000")
+    expect(dialog).not_to_contain_text("is not an integer")
     submit(dialog, "Save", confirm="tuned")
     expect(cells(row)).to_contain_text(["retention.ms", "2 h", "This topic"])
     assert admin.describe_configs(["tuned"])["tuned"]["retention.ms"].value == "7200000"

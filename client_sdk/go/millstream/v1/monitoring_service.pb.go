@@ -198,7 +198,9 @@ type HealthFinding struct {
 	// A clause for people, such as `broker 3 is down`.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// Ids of the nodes at fault. Empty if the problem is not that of a node.
-	NodeIds       []uint32 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	NodeIds []uint32 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	// True if nothing has failed: the nodes work, but a setting, for example, needs attention.
+	Advisory      bool `protobuf:"varint,4,opt,name=advisory,proto3" json:"advisory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,13 @@ func (x *HealthFinding) GetNodeIds() []uint32 {
 		return x.NodeIds
 	}
 	return nil
+}
+
+func (x *HealthFinding) GetAdvisory() bool {
+	if x != nil {
+		return x.Advisory
+	}
+	return false
 }
 
 // Rates of clients' traffic, without replication and searches.
@@ -1225,11 +1234,12 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\bfindings\x18\x02 \x03(\v2\x1c.millstream.v1.HealthFindingR\bfindings\x12\x1f\n" +
 	"\vtopic_count\x18\x03 \x01(\rR\n" +
 	"topicCount\x12'\n" +
-	"\x0fpartition_count\x18\x04 \x01(\rR\x0epartitionCount\"s\n" +
+	"\x0fpartition_count\x18\x04 \x01(\rR\x0epartitionCount\"\x8f\x01\n" +
 	"\rHealthFinding\x123\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x1b.millstream.v1.HealthStatusR\x06status\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x19\n" +
-	"\bnode_ids\x18\x03 \x03(\rR\anodeIds\"~\n" +
+	"\bnode_ids\x18\x03 \x03(\rR\anodeIds\x12\x1a\n" +
+	"\badvisory\x18\x04 \x01(\bR\badvisory\"~\n" +
 	"\aTraffic\x12'\n" +
 	"\x10records_in_per_s\x18\x01 \x01(\x01R\rrecordsInPerS\x12#\n" +
 	"\x0ebytes_in_per_s\x18\x02 \x01(\x01R\vbytesInPerS\x12%\n" +

@@ -36,8 +36,13 @@ async def describe_health(operation: Operation) -> ClusterHealth:
     return ClusterHealth(
         _STATUS_NAMES.get(response.status, "UNKNOWN"),
         tuple(
-            HealthFinding(_STATUS_NAMES.get(one.status, "UNKNOWN"), one.text, tuple(one.node_ids))
-            for one in response.findings
+            HealthFinding(
+                _STATUS_NAMES.get(finding.status, "UNKNOWN"),
+                finding.text,
+                tuple(finding.node_ids),
+                finding.advisory,
+            )
+            for finding in response.findings
         ),
         response.topic_count,
         response.partition_count,

@@ -5,11 +5,13 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HealthFinding:
-    """A problem of the cluster. ``node_ids`` is empty if the problem is not that of a node."""
+    """A problem of the cluster. ``node_ids`` is empty if the problem is not that of a node.
+    ``advisory`` is true if nothing has failed, but a setting, for example, needs attention."""
 
     status: str
     text: str
     node_ids: tuple[int, ...]
+    advisory: bool = False
 
 
 @dataclass(frozen=True, slots=True)

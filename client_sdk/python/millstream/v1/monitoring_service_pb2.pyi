@@ -109,10 +109,13 @@ class HealthFinding(_message.Message):
     STATUS_FIELD_NUMBER: _builtins.int
     TEXT_FIELD_NUMBER: _builtins.int
     NODE_IDS_FIELD_NUMBER: _builtins.int
+    ADVISORY_FIELD_NUMBER: _builtins.int
     status: Global___HealthStatus.ValueType
     """How serious the problem is."""
     text: _builtins.str
     """A clause for people, such as `broker 3 is down`."""
+    advisory: _builtins.bool
+    """True if nothing has failed: the nodes work, but a setting, for example, needs attention."""
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Ids of the nodes at fault. Empty if the problem is not that of a node."""
@@ -123,10 +126,11 @@ class HealthFinding(_message.Message):
         status: Global___HealthStatus.ValueType = ...,
         text: _builtins.str = ...,
         node_ids: _abc.Iterable[_builtins.int] | None = ...,
+        advisory: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_ids", b"node_ids", "status", b"status", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advisory", b"advisory", "node_ids", b"node_ids", "status", b"status", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,8 @@ export function ClusterPage() {
     queryKey: ["quorum"],
     queryFn: ({ signal }) => metadata.describeQuorum({}, { signal, timeoutMs: QUORUM_TIMEOUT_MS }),
   });
-  const atFault = new Set(health.data?.findings.flatMap((finding) => finding.nodeIds));
+  const faults = health.data?.findings.filter((finding) => !finding.advisory);
+  const atFault = new Set(faults?.flatMap((finding) => finding.nodeIds));
   return (
     <Page
       title="Cluster"

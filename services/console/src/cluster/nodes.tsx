@@ -16,7 +16,7 @@ interface Props {
   brokers: BrokerUsage[];
   /** Empty if the state of the quorum is not known. */
   voters: QuorumNode[];
-  /** The ids of the nodes that the health check names. */
+  /** The ids of the nodes in which the health check found a failure. */
   atFault: Set<number>;
 }
 

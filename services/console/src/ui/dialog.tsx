@@ -68,6 +68,10 @@ export function FormDialog({ action, submit, confirm, disabled, children, ...dia
     <Dialog {...dialog}>
       <form
         className="form"
+        onChange={() => {
+          // An edit outdates a rejection, but not the warning that a change may have taken effect.
+          if (failure && !failure.indeterminate) change.reset();
+        }}
         onSubmit={(event) => {
           event.preventDefault();
           change.mutate(new FormData(event.currentTarget));

@@ -84,8 +84,13 @@ def health_response(facts: ClusterFacts, access: Access) -> pb.DescribeHealthRes
     return pb.DescribeHealthResponse(
         status=_STATUSES[worst(findings)],
         findings=[
-            pb.HealthFinding(status=_STATUSES[one.severity], text=one.text, node_ids=one.node_ids)
-            for one in findings
+            pb.HealthFinding(
+                status=_STATUSES[finding.severity],
+                text=finding.text,
+                node_ids=finding.node_ids,
+                advisory=finding.advisory,
+            )
+            for finding in findings
         ],
         topic_count=len({one.topic for one in facts.partitions}),
         partition_count=len(facts.partitions),
