@@ -31,7 +31,7 @@ class RetentionReport(Struct, frozen=True):
     """The default retention with which a node was started."""
 
     settings: Mapping[str, int]
-    # True if the broker lacks log.retention.ms, and its records show that it had a higher value.
+    # True if the broker's records show that it had a higher log.retention.ms.
     has_overdue_records: bool = False
 
 

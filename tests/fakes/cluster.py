@@ -163,7 +163,7 @@ class FakeClusterView:
         self._subscribers: list[Callable[[Delta], None]] = []
         self.node_id = node_id
         self.session = True
-        self.retention = NodeRetention(node_id, {}, may_be_forgotten=False)
+        self.retention = NodeRetention(node_id, {})
         self.drained = False
         self.offline_reported = False
         self.executed: list[pb.ExecuteRequest] = []

@@ -54,12 +54,15 @@ def state(admin):
 
 def test_a_dry_run_and_a_second_run_change_nothing(apply, admin):
     text, before = DECLARATION.replace("NAME", "ann"), state(admin)
-    apply(text, "--dry-run")
+    notes = apply(text, "--dry-run")
+    assert "user ann could be created" in notes
+    assert "has no password" not in notes
     assert state(admin) == before
     apply(text)
     assert admin.check_access("User:ann", "WRITE", "TOPIC", "logs.shop")
     assert not admin.check_access("User:ann", "WRITE", "TOPIC", "logs.pay")
     applied = state(admin)
+    assert "user ann exists; a dry run cannot check" in apply(text, "--dry-run")
     assert apply(text) == "ann is up to date\nuser ann has the declared password\n"
     assert state(admin) == applied
 
@@ -78,6 +81,17 @@ def test_changes_are_applied_and_omitted_entries_stay(apply, admin, secured):
         assert bob.describe_caller().principal == "User:bob"
 
 
+def test_an_acl_of_an_unknown_user_causes_a_warning(apply):
+    notes = apply("acls: [{user: shiper, operations: [read], topics: [wide]}]")
+    assert "'shiper' has no password and no token" in notes
+
+
+def test_a_default_of_fewer_than_three_replicas_causes_a_warning(apply):
+    notes = apply("topics: [{name: implied}, {name: chosen, replicationFactor: 1}]")
+    assert "warning: implied gets the replication factor 1" in notes
+    assert "warning: chosen" not in notes
+
+
 @pytest.mark.parametrize(
     ("rest", "message"),
     [
@@ -85,6 +99,10 @@ def test_changes_are_applied_and_omitted_entries_stay(apply, admin, secured):
         ("- {name: wide, replicationFactor: 2}", "partition reassign"),
         ("- {name: new}", "the topic new 2 times"),
         ("- {name: other, replicas: 1}", "unknown field `replicas`"),
+        ("topics: []", "line 3: duplicate key `topics`"),
+        ("- {name: wide, settings: {segment.ms: 1, segment.ms: 2}}", "duplicate key `segment.ms`"),
+        ("- {name: wide, settings: {retention.ms: 90d}}", "topic wide: retention.ms"),
+        ("- {name: other, settings: {retension.ms: 1}}", "topic other: "),
         ("- {", "while parsing"),
         ("users: [{name: eve, passwordFile: missing}]", "missing"),
         ("users: [{name: token, passwordFile: password}]", "cannot log in"),

@@ -63,7 +63,9 @@ COMMANDS: Sequence[Command | Group] = (
                 Access.READ,
                 ("describe-configs",),
             ),
-            Command("alter-config", "topic_config:alter_config", Access.WRITE, ("alter-configs",)),
+            Command(
+                "alter-config", "topic_config:alter_config", Access.CONFIRM, ("alter-configs",)
+            ),
         ),
         ("topics",),
     ),
@@ -123,7 +125,7 @@ COMMANDS: Sequence[Command | Group] = (
         "Describe the cluster, list its problems, and replicate its topics.",
         (
             Command("describe", "cluster:describe", Access.READ, ("info", "show")),
-            Command("apply", "apply:apply", Access.WRITE),
+            Command("apply", "apply:apply", Access.CONFIRM),
             Command("health", "cluster:health", Access.READ),
             Command("replicate", "replicate:replicate", Access.WRITE),
             Command("confirm-retention", "retention:confirm", Access.CONFIRM),

@@ -59,8 +59,6 @@ class ClusterConfig(Struct, frozen=True):
     topic_configs: dict[str, str] = field(default_factory=dict)
     # The retention settings of this node's roles, by name. The cluster may apply higher values.
     retention: dict[str, int] = field(default_factory=dict)
-    # True for a broker that was started without log.retention.ms.
-    retention_may_be_forgotten: bool = False
     # Whether a missing topic is created on first use (auto.create.topics.enable).
     auto_create_topics: bool = False
     # The part of this node's configuration that clients may read, by key.

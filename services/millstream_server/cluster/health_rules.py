@@ -1,7 +1,7 @@
 """The rules that assess the health of a cluster, for `DescribeHealth` and the command line.
 
 This module does no I/O. The command line imports it without the server's dependencies, so it uses
-only the standard library and ``redundancy``.
+only the standard library, ``redundancy`` and ``time_formats``.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -11,6 +11,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_metadata.redundancy import Layout
+from millstream_server.runtime.text.time_formats import format_duration
 
 # The roles whose nodes register, and are fenced when they stop.
 _REGISTERED_ROLES = ("broker", "coordinator")
@@ -25,7 +26,10 @@ MISSING_LISTENER = "missing the listener"
 HELD_BACK = "held back by a transaction that has been open for over ten minutes"
 #: A part of the findings about a default retention that the cluster does not apply.
 RETENTION_NOT_APPLIED = "a lower default retention, which is not applied"
-CONFIRM_RETENTION = "millstream cluster confirm-retention"
+CONFIRM_TO_DELETE = (
+    "run `millstream cluster confirm-retention` to delete the data that exceeds the lower limit"
+)
+_UNITS_MS = {"ms": 1, "minutes": 60_000}
 # The same limit as in the alert MillstreamTransactionOpen.
 _TRANSACTION_AGE_MS_MAX = 600_000
 _SILENT = "not responding: check the process, the network and advertised.listeners"
@@ -109,7 +113,7 @@ class ClusterFacts(NamedTuple):
     #: Empty if the quorum did not respond.
     voter_ids: Collection[int] = ()
     retention: Sequence[RetentionFacts] = ()
-    #: The brokers whose records show that log.retention.ms was forgotten, if ``retention`` is empty
+    #: The brokers whose records show that log.retention.ms was lowered, if ``retention`` is empty
     #: because of the metadata version.
     overdue_broker_ids: Collection[int] = ()
 
@@ -203,20 +207,42 @@ def _check_transactions(
 
 def _check_retention(facts: ClusterFacts) -> list[Finding]:
     """These findings are advisory, so that the rolling restart that changes a value can finish."""
-    state = f"configured with {RETENTION_NOT_APPLIED}"
-    remedy = "set log.retention.ms to the intended value"
-    findings = _warn(facts.overdue_broker_ids, "broker", f"{state}: {remedy}")
+    findings = []
+    if facts.overdue_broker_ids:
+        remedy = f"{restore_advice('log.retention.ms', -1)}, or finish the upgrade and"
+        findings.append(_lower_retention(facts.overdue_broker_ids, f": {remedy}"))
     for setting, applied, configured in facts.retention:
         lower = {node_id: value for node_id, value in configured.items() if value != applied}
-        values = " or ".join(map(str, sorted(set(lower.values()))))
-        kept = "no limit" if applied < 0 else applied
-        remedy = f"run `{CONFIRM_RETENTION}`"
+        if not lower:
+            continue
+        values = " or ".join(format_limit(setting, value) for value in sorted(set(lower.values())))
+        remedy = f"{restore_advice(setting, applied)}, or"
         if higher_ids := sorted(configured.keys() - lower):
             noun = "node" if len(higher_ids) == 1 else "nodes"
-            remedy = f"lower it on {noun} {_listed(higher_ids)} too and {remedy}"
-        detail = f"({setting}={values} instead of {kept}): restore the setting, or {remedy}"
-        findings += _warn(lower, "node", f"{state} {detail}")
-    return [finding._replace(advisory=True) for finding in findings]
+            remedy += f" lower it on {noun} {_listed(higher_ids)} too and"
+        detail = f" ({values} instead of {format_limit(setting, applied)}): {remedy}"
+        findings.append(_lower_retention(lower, detail))
+    return findings
+
+
+def _lower_retention(node_ids: Collection[int], detail: str) -> Finding:
+    ids = tuple(sorted(node_ids))
+    subject = f"node {ids[0]} has" if len(ids) == 1 else f"nodes {_listed(ids)} have"
+    text = f"{subject} {RETENTION_NOT_APPLIED}{detail} {CONFIRM_TO_DELETE}"
+    return Finding(Severity.WARNING, text, ids, advisory=True)
+
+
+def format_limit(setting: str, value: int) -> str:
+    """Return the value of a retention setting with its unit, such as ``7d``."""
+    if value < 0:
+        return "no limit"
+    unit_ms = _UNITS_MS.get(setting.rpartition(".")[2])
+    return format_duration(value * unit_ms) if unit_ms else f"{value:,} bytes"
+
+
+def restore_advice(setting: str, applied: int) -> str:
+    """Say how to keep the data. No limit also applies while the former value is unknown."""
+    return f"set {setting} to its former value" if applied < 0 else f"set {setting}={applied}"
 
 
 def _check_voters(facts: ClusterFacts) -> list[Finding]:

@@ -6,6 +6,7 @@ import structlog
 
 from millstream_metadata.default_retention import (
     LOG_RETENTION_MS,
+    NO_LIMIT,
     DefaultRetention,
     RetentionReport,
     as_topic_configs,
@@ -14,7 +15,7 @@ from millstream_metadata.default_retention import (
 from millstream_metadata.delta import Delta
 from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.v1 import metadata_command_pb2 as pb
-from millstream_server.cluster.health_rules import CONFIRM_RETENTION
+from millstream_server.cluster.health_rules import CONFIRM_TO_DELETE, format_limit, restore_advice
 
 _log = structlog.get_logger()
 
@@ -22,13 +23,9 @@ _log = structlog.get_logger()
 class NodeRetention:
     """The default retention that applies on this node, and the node's report to the controller."""
 
-    def __init__(
-        self, node_id: int, settings: Mapping[str, int], *, may_be_forgotten: bool
-    ) -> None:
-        """``settings`` are those of the node's roles. ``may_be_forgotten`` is true for a broker
-        that was started without log.retention.ms."""
+    def __init__(self, node_id: int, settings: Mapping[str, int]) -> None:
+        """``settings`` are those of the node's roles."""
         self._node_id = node_id
-        self._may_be_forgotten = may_be_forgotten
         self._stored = DefaultRetention()
         self._can_be_stored = False
         self._warned: dict[str, int] = {}
@@ -42,9 +39,9 @@ class NodeRetention:
 
     @property
     def needs_inspection(self) -> bool:
-        """True while only the stored records can show that log.retention.ms was forgotten."""
+        """True while only the stored records can show that log.retention.ms was lowered."""
         is_known = LOG_RETENTION_MS in self._stored.remembered or self.report.has_overdue_records
-        return self._may_be_forgotten and not is_known
+        return not is_known and self.report.settings.get(LOG_RETENTION_MS, NO_LIMIT) != NO_LIMIT
 
     def note_inspection(self, *, has_overdue_records: bool) -> None:
         """Record the result of a search for overdue records."""
@@ -84,17 +81,18 @@ class NodeRetention:
             return
         self._warned[name] = applied
         if applied == configured:
-            _log.info("the lower default retention now applies", setting=name, applied=applied)
-            return
-        action = f"set {name} to the intended value"
-        if self._can_be_stored:
-            action = (
-                f"restore {name}, or give all nodes the lower value and run `{CONFIRM_RETENTION}`"
+            _log.info(
+                "the lower default retention now applies",
+                setting=name,
+                applied=format_limit(name, applied),
             )
+            return
+        step = "give all nodes the lower value" if self._can_be_stored else "finish the upgrade"
+        action = f"{restore_advice(name, applied)}, or {step} and {CONFIRM_TO_DELETE}"
         _log.warning(
             "a lower default retention is not applied, because it would delete data",
             setting=name,
-            configured=configured,
-            applied=applied,
+            own_value=format_limit(name, configured),
+            applied=format_limit(name, applied),
             action=action,
         )

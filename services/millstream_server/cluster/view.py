@@ -60,9 +60,7 @@ class ClusterView:
         self._clock = clock
         self._channels = MetadataChannels(bootstrap, dial, stored_voters, store_voters)
         self._followed = FollowedImage(config.version_waiters_max)
-        self.retention = NodeRetention(
-            identity.node_id, config.retention, may_be_forgotten=config.retention_may_be_forgotten
-        )
+        self.retention = NodeRetention(identity.node_id, config.retention)
         self._followed.subscribe(self.retention.image_changed)
         self._follower = ImageFollower(self._followed, self._channels, identity, config, random)
         self._client = ControllerClient(

@@ -144,13 +144,12 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         LOG_RETENTION_MS: config.log_retention_ms,
         OFFSETS_RETENTION_MINUTES: config.offsets_retention_minutes,
     }
-    roles, is_set = config.process_roles, "log_retention_ms" in config.model_fields_set
+    roles = config.process_roles
     return ClusterConfig(
         session_timeout_ms=config.broker_session_timeout_ms,
         metadata_version_max=config.metadata_version_max,
         topic_configs=topic_configs(config),
         retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
-        retention_may_be_forgotten="broker" in roles and not is_set,
         auto_create_topics=config.auto_create_topics_enable,
         node_settings=_node_settings(config),
         data_dir=config.data_dir,

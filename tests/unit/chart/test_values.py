@@ -207,6 +207,12 @@ def test_settings_reach_the_nodes_unchanged(tmp_path):
     assert broker.tls_principal_mapping_rules == rules
 
 
+@pytest.mark.parametrize("shape", ["combined", "separate"])
+def test_a_new_topic_needs_three_brokers_even_if_fewer_have_started(shape):
+    configs = check_pods(render_chart("--set", f"shape={shape}"))
+    assert {config.default_replication_factor for config in configs.values()} == {3}
+
+
 def test_a_changed_setting_restarts_only_the_pods_that_get_it():
     before = templates("shape=separate")
     after = templates(r"shape=separate,broker.settings.search\.workers=1")

@@ -2063,7 +2063,7 @@ class RetentionReport(_message.Message):
     node_id: _builtins.int
     """Node id."""
     has_overdue_records: _builtins.bool
-    """True if the broker was started without `log.retention.ms`, and has records that the built-in value would have deleted earlier."""
+    """True if the broker has records that its `log.retention.ms` would have deleted earlier."""
     @_builtins.property
     def settings(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionSetting]:
         """The settings of the node's roles, sorted by name."""

@@ -1,4 +1,4 @@
-"""Detects a forgotten log.retention.ms in a cluster that does not remember the setting yet.
+"""Detects a lowered log.retention.ms in a cluster that does not remember the setting yet.
 
 Releases before 0.4.0 did not store the setting, so the logs are the only evidence. A record is
 *overdue* if the broker's value would have deleted it well before the broker started.
@@ -22,7 +22,8 @@ async def has_overdue_records(replicas: Replicas, logs: Iterable[Log], started_m
     context = replicas.context
     now_ms = context.clock.wall_ms()
     default_ms = context.cluster.retention.report.settings[LOG_RETENTION_MS]
-    overdue_ms = default_ms + _DOWNTIME_MS_MAX + max(0, now_ms - started_ms)
+    grace_ms = _DOWNTIME_MS_MAX + context.config.retention_interval_ms
+    overdue_ms = default_ms + grace_ms + max(0, now_ms - started_ms)
     for log in logs:
         topic = context.cluster.image.topics.get(log.key[0])
         state = context.cluster.image.partition(*log.key)

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from millstream import Admin, TopicDeletion
 
+#: The amount if a lower retention deletes no record at once.
+NOTHING = "nothing (all records are still within the new limit)"
 _RETENTION_KEYS = frozenset({"cleanup.policy", "retention.bytes", "retention.ms"})
 
 
@@ -29,7 +31,7 @@ def format_deletion(deletion: "TopicDeletion") -> str:
     count, missing = deletion.record_count, deletion.missing_partition_count
     known = f"about {_counted(count, 'record')} ({format_size(deletion.size_bytes)})"
     if not missing:
-        return known if count else "no records yet"
+        return known if count else NOTHING
     unknown = f"an unknown amount in {_counted(missing, 'partition')} that no leader reported"
     return f"{known}, and {unknown}" if count else unknown
 

@@ -1,27 +1,27 @@
 """``millstream cluster apply``: creates and updates the topics, users and ACLs of a file."""
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
-from millstream_server.cli.admin import gateway
-from millstream_server.cli.commands.topic_config import alter_config, note_ineffective
-from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.security import acl_output
 from millstream_server.cli.security.resources import USER_PREFIX
-from millstream_server.cli.security.users import check_password_name, obtain_password
+from millstream_server.cli.security.users import (
+    check_password_name,
+    obtain_password,
+    warn_if_unknown,
+)
 
 if TYPE_CHECKING:
     from millstream import Acl, Admin
-    from millstream_server.cli.commands.apply_file import DeclaredTopic
 
-# A new cluster returns these until all brokers have registered and its metadata version is raised.
-_CODES_WHILE_STARTING = ("INVALID_REPLICATION_FACTOR", "UNSUPPORTED")
 _PAUSE_S = 2.0
+
+T = TypeVar("T")
 
 
 def apply(
@@ -31,7 +31,8 @@ def apply(
     """Create and update the topics, users and ACLs that a file declares.
 
     You can run the command repeatedly. It removes no topic, setting, user or ACL that the file
-    omits. It waits for up to `--timeout` for a cluster that is still starting. For example:
+    omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal, it
+    asks before a lower retention deletes records. For example:
 
         topics:
         - name: otlp-logs
@@ -50,8 +51,8 @@ def apply(
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
     to the file.
     """
-    from millstream import MillstreamError
     from millstream_server.cli.commands.apply_file import parse_declaration
+    from millstream_server.cli.commands.apply_topics import apply_topics, plan_topics
 
     file = Path(path).absolute()
     declaration = parse_declaration(file.read_bytes(), path)
@@ -62,53 +63,41 @@ def apply(
         passwords[user.name] = obtain_password(str(file.parent / user.password_file), False)
     deadline_s = time.monotonic() + invocation.timeout_s
     with invocation.admin() as admin:
-        while True:
-            try:
-                _apply_topics(invocation, admin, declaration.topics)
-                # A new user must not be able to log in before its deny ACLs exist.
-                if acls or passwords:
-                    _apply_acls(invocation, admin, acls, list(passwords))
-                    _apply_passwords(invocation, admin, passwords)
-                return
-            except MillstreamError as error:
-                if error.code not in _CODES_WHILE_STARTING or time.monotonic() > deadline_s:
-                    raise
-                invocation.output.note(f"waiting for the cluster: {error.message}")
-                time.sleep(_PAUSE_S)
-
-
-def _apply_topics(
-    invocation: Invocation, admin: "Admin", topics: Sequence["DeclaredTopic"]
-) -> None:
-    names = {topic.name for topic in topics} & {topic.name for topic in admin.list_topics()}
-    found = {topic.name: topic for topic in admin.describe_topics(names)}
-    conflicts = [
-        text
-        for topic in topics
-        if topic.name in found
-        for text in topic.conflicts(found[topic.name])
-    ]
-    if conflicts:
-        raise CommandError("; ".join(conflicts))
-    for topic in topics:
-        name, existing = topic.name, found.get(topic.name)
-        settings = topic.missing_settings(existing)
-        if existing is None:
-            counts = (topic.partitions, topic.replication_factor)
-            created = gateway.create_topic(
-                admin, name, *counts, settings, validate_only=invocation.dry_run
+        changes = _when_ready(
+            invocation, deadline_s, lambda: plan_topics(admin, declaration.topics)
+        )
+        apply_topics(invocation, admin, changes)
+        # A new user must not be able to log in before its deny ACLs exist.
+        if acls or passwords:
+            users = list(passwords)
+            _when_ready(invocation, deadline_s, lambda: _apply_acls(invocation, admin, acls, users))
+            _when_ready(
+                invocation, deadline_s, lambda: _apply_passwords(invocation, admin, passwords)
             )
-            invocation.output.note(f"{name} {'could be ' * invocation.dry_run}created")
-            note_ineffective(invocation, created, settings)
-            continue
-        if settings:
-            alter_config(invocation, name, [f"{key}={text}" for key, text in settings.items()])
-        if topic.partitions > len(existing.partitions):
-            admin.create_partitions({name: topic.partitions}, validate_only=invocation.dry_run)
-            verb = "could have" if invocation.dry_run else "now has"
-            invocation.output.note(f"{name} {verb} {topic.partitions} partitions")
-        elif not settings:
-            invocation.output.note(f"{name} is up to date")
+        for principal in sorted({acl.principal for acl in acls}):
+            name = principal.removeprefix(USER_PREFIX)
+            if principal.startswith(USER_PREFIX) and name not in passwords:
+                warn_if_unknown(invocation.output, admin, name)
+
+
+def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:
+    """Retry a step while the cluster is starting, and print each reason once."""
+    from millstream import MillstreamError
+    from millstream_server.cli.commands.apply_topics import MissingBrokersError
+
+    reason = ""
+    while True:
+        try:
+            return step()
+        except (MillstreamError, MissingBrokersError) as error:
+            # A new cluster returns UNSUPPORTED until its metadata version is raised.
+            is_starting = isinstance(error, MissingBrokersError) or error.code == "UNSUPPORTED"
+            if not is_starting or time.monotonic() > deadline_s:
+                raise
+            if error.message != reason:
+                reason = error.message
+                invocation.output.note(f"waiting for the cluster: {reason}")
+        time.sleep(_PAUSE_S)
 
 
 def _apply_acls(
@@ -132,10 +121,16 @@ def _apply_acls(
 
 
 def _apply_passwords(invocation: Invocation, admin: "Admin", passwords: Mapping[str, str]) -> None:
+    if invocation.dry_run:
+        existing = {user.name for user in admin.list_users()}
+        for name in passwords:
+            state = "exists; a dry run cannot check whether its password would change"
+            invocation.output.note(
+                f"user {name} {state if name in existing else 'could be created'}"
+            )
+        return
     for name, password in passwords.items():
-        if invocation.dry_run:
-            invocation.output.note(f"would set the password of {name}")
-        elif admin.alter_user(name, password=password):
+        if admin.alter_user(name, password=password):
             invocation.output.note(f"user {name} created")
         else:
             invocation.output.note(f"user {name} has the declared password")

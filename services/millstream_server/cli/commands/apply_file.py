@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Annotated, Literal
 
 import msgspec
+import yaml
 from msgspec import Meta, Struct
 
 from millstream import Acl, TopicInfo
@@ -108,8 +109,26 @@ def parse_declaration(content: bytes, source: str) -> Declaration:
         declaration = msgspec.yaml.decode(content, type=Declaration)
     except msgspec.DecodeError as error:
         raise UsageError(f"{source}: {error}") from None
+    # This is the loader of msgspec. Only the C version accepts JSON that is indented with tabs.
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+    _check_unique_keys(yaml.compose(content, loader), source)
     for kind, entries in (("topic", declaration.topics), ("user", declaration.users)):
         for name, count in Counter(entry.name for entry in entries).items():
             if count > 1:
                 raise UsageError(f"{source} declares the {kind} {name} {count} times")
     return declaration
+
+
+def _check_unique_keys(node: yaml.Node | None, source: str) -> None:
+    """Raise UsageError for a duplicate key, of which PyYAML would keep only the last value."""
+    if isinstance(node, yaml.SequenceNode):
+        for item in node.value:
+            _check_unique_keys(item, source)
+    elif isinstance(node, yaml.MappingNode):
+        seen = set()
+        for key, value in node.value:
+            if key.value in seen:
+                line = key.start_mark.line + 1
+                raise UsageError(f"{source}, line {line}: duplicate key `{key.value}`")
+            seen.add(key.value)
+            _check_unique_keys(value, source)

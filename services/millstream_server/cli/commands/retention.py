@@ -3,12 +3,15 @@
 from typing import TYPE_CHECKING
 
 from millstream_server.cli.admin.documents import document
-from millstream_server.cli.admin.retention_estimates import format_deletion, format_size
+from millstream_server.cli.admin.retention_estimates import format_deletion
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
-from millstream_server.cluster.health_rules import CONFIRM_RETENTION, RETENTION_NOT_APPLIED
-from millstream_server.runtime.text.time_formats import format_duration
+from millstream_server.cluster.health_rules import (
+    CONFIRM_TO_DELETE,
+    RETENTION_NOT_APPLIED,
+    format_limit,
+)
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -16,10 +19,9 @@ if TYPE_CHECKING:
 _SETTING_COLUMNS = (
     Column("setting", "setting"),
     Column("applied", "applied"),
-    Column("configured", "configured"),
+    Column("after confirmation", "configured"),
 )
 _TOPIC_COLUMNS = (Column("topic", "topic"), Column("to delete now", "amount"))
-_UNITS_MS = {"ms": 1, "minutes": 60_000}
 
 
 def confirm(invocation: Invocation) -> None:
@@ -40,8 +42,8 @@ def confirm(invocation: Invocation) -> None:
         settings = [
             {
                 "setting": change.setting,
-                "applied": _limit(change.setting, change.applied),
-                "configured": _limit(change.setting, change.configured),
+                "applied": format_limit(change.setting, change.applied),
+                "configured": format_limit(change.setting, change.configured),
             }
             for change in preview.pending
         ]
@@ -64,15 +66,5 @@ def _check_nodes_agree(admin: "Admin") -> None:
     """Raise CommandError if a node has a lower value that cannot be confirmed. The findings may be
     a second old, so they can still ask for the confirmation that has just been given."""
     for finding in admin.describe_health().findings:
-        if (
-            RETENTION_NOT_APPLIED in finding.text
-            and f"or run `{CONFIRM_RETENTION}`" not in finding.text
-        ):
+        if RETENTION_NOT_APPLIED in finding.text and f"or {CONFIRM_TO_DELETE}" not in finding.text:
             raise CommandError(f"nothing can be confirmed yet: {finding.text}")
-
-
-def _limit(setting: str, value: int) -> str:
-    if value < 0:
-        return "no limit"
-    unit_ms = _UNITS_MS.get(setting.rpartition(".")[2])
-    return f"{value} ({format_duration(value * unit_ms) if unit_ms else format_size(value)})"

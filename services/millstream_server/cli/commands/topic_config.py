@@ -1,13 +1,14 @@
 """``millstream topic describe-config`` and ``alter-config``: show and change topic settings."""
 
-from collections.abc import Mapping
+import sys
+from collections.abc import Iterable, Mapping
 from typing import Annotated, Any
 
 import typer
 
 from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.retention_estimates import amount_to_delete
+from millstream_server.cli.admin.retention_estimates import NOTHING, amount_to_delete
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -49,22 +50,43 @@ def alter_config(
     """Change the settings of a topic.
 
     The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
-    retention, the command estimates how much it deletes. Use `--dry-run` to see that first.
+    retention, the command estimates how much it deletes. In a terminal, it asks before it deletes
+    records. Use `--dry-run` to see only the estimate.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
         raise UsageError("nothing to change: pass --set key=value or --delete key")
     with invocation.admin() as admin:
         (described,) = gateway.describe_topics(admin, [topic])
-        amount = amount_to_delete(admin, topic, {**wanted, **dict.fromkeys(delete or ())})
-        gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=invocation.dry_run)
-    changed = ", ".join([*wanted, *(delete or [])])
+        gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=True)
+        changes = {**wanted, **dict.fromkeys(delete or ())}
+        amount = amount_to_delete(admin, topic, changes)
+        if not invocation.dry_run:
+            confirm_deletions(invocation, {topic: amount})
+            gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
+    note_change(invocation, topic, changes, amount)
+    note_ineffective(invocation, described, wanted)
+
+
+def confirm_deletions(invocation: Invocation, amounts: Mapping[str, str]) -> None:
+    """Ask before retention deletes records, unless a script runs the command. ``amounts`` has the
+    result of ``amount_to_delete`` for each topic. Raises CommandError if the user declines."""
+    losses = "".join(
+        f"{topic}: retention would delete {amount}\n"
+        for topic, amount in amounts.items()
+        if amount not in ("", NOTHING)
+    )
+    if losses and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+        invocation.confirm(f"{losses}Change the settings, and delete these records?")
+
+
+def note_change(invocation: Invocation, topic: str, settings: Iterable[str], amount: str) -> None:
+    """Print the names of the changed settings, and the amount that retention deletes."""
     verb = "could be changed" if invocation.dry_run else "changed"
-    invocation.output.note(f"{topic}: {changed} {verb}")
+    invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
     if amount:
         deletes = "would delete" if invocation.dry_run else "will delete"
         invocation.output.note(f"{topic}: retention {deletes} {amount}")
-    note_ineffective(invocation, described, wanted)
 
 
 def note_ineffective(

@@ -1,6 +1,8 @@
 """A lower default retention deletes nothing until it is confirmed, and commands say what goes."""
 
+import io
 import logging
+import sys
 import time
 from contextlib import contextmanager
 
@@ -91,8 +93,8 @@ def test_forgotten_settings_delete_nothing_until_they_are_confirmed(operator, lo
         30 * DAY_MS, log_retention_ms=90 * DAY_MS, offsets_retention_minutes=90 * 24 * 60
     )
     with operator.started():
-        operator.await_warning("log.retention.ms=604800000 instead of 7776000000")
-        assert "`millstream cluster confirm-retention`" in operator.run("cluster health")
+        operator.await_warning("(7d instead of 90d): set log.retention.ms=7776000000")
+        assert "`millstream cluster confirm-retention` to delete" in operator.run("cluster health")
         (warning,) = [line for line in logged if line.get("setting") == "log.retention.ms"]
         assert "`millstream cluster confirm-retention`" in warning["action"]
         assert "about 10 records" in operator.run("cluster confirm-retention --dry-run")
@@ -122,36 +124,41 @@ def test_a_new_broker_applies_the_size_limit_that_the_cluster_remembers(operator
         operator.admin.alter_partition_reassignments({LOGS: [4]})
         wait_until(lambda: operator.cluster.leader("logs") == 4, "the reassignment")
         operator.write(count=5, value=bytes(500_000))
-        operator.await_warning("nodes 2, 3 and 4 are configured with a lower default retention")
+        operator.await_warning("nodes 2, 3 and 4 have a lower default retention")
         operator.await_retention_check()
         assert (operator.start_offset(), operator.described("retention.bytes")) == (0, -1)
         operator.run("cluster confirm-retention --yes")
         wait_until(operator.start_offset, "the deletion")
 
 
-def test_a_setting_that_is_forgotten_before_it_was_remembered_deletes_nothing(operator):
+def test_a_setting_that_is_forgotten_or_mistyped_before_it_was_remembered_deletes_nothing(operator):
     operator.write_long_ago(30 * DAY_MS, log_retention_ms=90 * DAY_MS, metadata_version_max=5)
-    for version, remedy in ((5, "set log.retention.ms"), (0, "confirm-retention")):
+    for version, remedy in ((5, "finish the upgrade"), (0, "7d instead of no limit")):
         with operator.started(metadata_version_max=version):
             operator.await_warning(remedy)
             operator.run("cluster confirm-retention --dry-run", exit_code=1 if version else 0)
             operator.await_retention_check()
             assert (operator.start_offset(), operator.described()) == (0, -1)
+    with operator.started(log_retention_ms=9 * DAY_MS):
+        operator.await_warning("9d instead of no limit")
+        operator.await_retention_check()
+        assert operator.start_offset() == 0
     with operator.started(log_retention_ms=90 * DAY_MS):
         assert operator.described() == 90 * DAY_MS
-        operator.run("health")
+        wait_until(lambda: operator.admin.describe_health().status == "OK", "the new report")
 
 
 def test_health_names_the_broker_whose_value_differs():
     retention = [RetentionFacts("log.retention.ms", 90, {1: 90, 2: 7, 3: 90})]
     finding = find_problems(ClusterFacts([], [], True, True, [], {}, retention=retention))[-1]
     assert (finding.node_ids, finding.advisory) == ((2,), True)
-    assert "restore the setting, or lower it on nodes 1 and 3 too" in finding.text
+    assert "set log.retention.ms=90, or lower it on nodes 1 and 3 too" in finding.text
 
 
-def test_records_that_expire_during_an_upgrade_need_no_confirmation(operator):
-    operator.write_long_ago(7 * DAY_MS + 60_000, metadata_version_max=5)
-    with operator.started():
+@pytest.mark.parametrize(("days", "settings"), [(7, {}), (90, {"log_retention_ms": 90 * DAY_MS})])
+def test_records_that_expire_during_an_upgrade_need_no_confirmation(operator, days, settings):
+    operator.write_long_ago(days * DAY_MS + 60_000, metadata_version_max=5, **settings)
+    with operator.started(**settings):
         wait_until(lambda: operator.start_offset() == 10, "the deletion")
         operator.run("health")
 
@@ -162,9 +169,38 @@ def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):
         operator.cluster.advance(3600)
         alter = "topic alter-config logs"
         assert "delete" not in operator.run(f"{alter} -s retention.ms=-1")
-        assert "will delete no records yet" in operator.run(f"{alter} -d retention.ms")
+        assert "will delete nothing (all records" in operator.run(f"{alter} -d retention.ms")
         printed = operator.run(f"{alter} -s retention.ms=1000 --dry-run")
         assert "would delete about 10 records (5.0 MB)" in printed
         printed = operator.run(f"{alter} -s retention.bytes=2000000")
         assert "will delete about 6 records (3.0 MB)" in printed
         wait_until(lambda: operator.start_offset() == 6, "the deletion")
+
+
+@pytest.mark.parametrize(
+    "command", ["topic alter-config logs -s retention.ms={value}", "cluster apply {file}"]
+)
+def test_a_terminal_is_asked_before_records_are_deleted(operator, tmp_path, monkeypatch, command):
+    def change(value, answer="", options="", exit_code=0, is_piped=False):
+        file = tmp_path / "declaration"
+        file.write_text(f"topics: [{{name: logs, settings: {{retention.ms: {value}}}}}]")
+        monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
+        monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+        monkeypatch.setattr(sys.stdout, "isatty", lambda: not is_piped)
+        printed = operator.run(f"{command.format(value=value, file=file)} {options}", exit_code)
+        assert ("[y/N]" in printed) == bool(answer)
+        return printed
+
+    with operator.started():
+        for consent in ({"answer": "y\n"}, {"options": "--yes"}, {"is_piped": True}):
+            operator.write()
+            change(DAY_MS)
+            operator.write()
+            operator.cluster.advance(1)
+            change(90, options="--dry-run")
+            assert "logs: retention would delete about" in change(90, "n\n", exit_code=1)
+            assert operator.described() == DAY_MS
+            change(90, **consent)
+            assert operator.described() == 90
+        assert "write 7776000000 for 90d" in change("90d", exit_code=67)
+        assert "one day is 86400000" in change("3M", exit_code=67)
