@@ -15,9 +15,10 @@ pytestmark = pytest.mark.slow
 NODE_IDS = (1, 2, 3)
 ADMINISTER = """
 set -e
-export MILLSTREAM_CONFIG=admin.properties
+export MILLSTREAM_CONFIG="$PWD/admin.properties"
+mkdir elsewhere && cd elsewhere
 until millstream topic create logs -r 3; do sleep 0.2; done
-millstream token create shipper --write logs --save-to shipper.token
+millstream token create shipper --write logs --save-to ../shipper.token
 """
 DENIED = "millstream: User:shipper does not have the permission READ on topic 'logs'"
 

@@ -12,6 +12,14 @@ from millstream._loggers import get_logger
 _log = get_logger("millstream.reach")
 
 
+def unreadable_file(setting: str, path: str, error: OSError) -> InvalidConfigError:
+    """Return the error for a setting whose file cannot be read."""
+    text = f"cannot read {setting} {masked(path)}: {error.strerror}"
+    if isinstance(error, FileNotFoundError) and not os.path.isabs(path):
+        text += "; the path is relative to the working directory, even in a settings file"
+    return InvalidConfigError(text)
+
+
 @dataclass(eq=False, slots=True)
 class Credential:
     """A value of the ``authorization`` header, which is empty for a client without credentials."""
@@ -87,7 +95,7 @@ class TokenFile(Source):
             with open(self._path, "rb") as file:
                 token = file.read(2 * TOKEN_BYTES_MAX).decode("utf-8-sig", "replace").strip()
         except OSError as error:
-            raise InvalidConfigError(f"cannot read {name}: {error.strerror}") from None
+            raise unreadable_file("token.file", self._path, error) from None
         if not token:
             raise InvalidConfigError(f"{name} is empty")
         if not is_token(token):

@@ -9,7 +9,7 @@ import re
 import ssl
 
 from millstream._client.config import ClientConfig
-from millstream._client.secrets import masked
+from millstream._client.credential_sources import unreadable_file
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 from millstream.transport.tls_context import new_context
@@ -69,9 +69,7 @@ def _read(setting: str, path: str) -> bytes | None:
         with open(path, "rb") as file:
             return file.read()
     except OSError as error:
-        raise InvalidConfigError(
-            f"cannot read {setting} {masked(path)}: {error.strerror}"
-        ) from None
+        raise unreadable_file(setting, path, error) from None
 
 
 def _load(config: ClientConfig) -> ssl.SSLContext:

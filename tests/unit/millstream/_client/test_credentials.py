@@ -8,6 +8,8 @@ import grpc
 import pytest
 
 from millstream import Admin, AsyncAdmin, InvalidConfigError
+from millstream._client.config import ClientConfig
+from millstream._client.credentials import Credentials
 from tests.fakes.broker import FakeCluster
 from tests.fakes.certificate_authority import LOOPBACK, Authority
 
@@ -96,3 +98,15 @@ def test_files_that_cannot_be_read_at_first_are_told(secured: Secured) -> None:
     secured.key.unlink()
     with pytest.raises(InvalidConfigError, match=r"cannot read .*client\.key"):
         Admin(**secured.options)
+
+
+def test_the_error_for_a_missing_relative_path_names_the_working_directory() -> None:
+    config = ClientConfig.resolve(
+        {
+            "bootstrap.servers": "127.0.0.1:1",
+            "security.protocol": "SSL",
+            "ssl.ca.location": "no/ca.pem",
+        }
+    )
+    with pytest.raises(InvalidConfigError, match="relative to the working directory"):
+        Credentials(config).context()
