@@ -10,6 +10,7 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.records.graceful_stop import GracefulStop
 from millstream_server.cli.records.input_source import InputSource
 from millstream_server.cli.records.record_format import unescape
 from millstream_server.cli.records.record_input import JsonReader, LineReader, parse_headers
@@ -104,8 +105,12 @@ def produce(
 ) -> None:
     """Send each line of stdin or a file as a record.
 
-    While a program writes to its pipe, the command outlasts any outage of the cluster. It buffers
-    lines up to `buffer.memory`, and then stops reading until the cluster accepts them.
+    The command fails if it cannot connect within `--timeout`. To start it during an outage, pass a
+    long one, such as `--timeout 24h`. Once connected, it outlasts any outage while a program writes
+    to its pipe. It buffers lines up to `buffer.memory`, and then pauses reading.
+
+    After Ctrl-C or SIGTERM, it reads a pipe for up to 5 more seconds, and then waits up to
+    `--timeout` for the cluster. A second signal discards the unsent lines.
 
     With `--format json`, the command prints the partition and offset of each record. For example:
 
@@ -137,20 +142,20 @@ def produce(
     config: dict[str, object] = {"acks": acks, "compression.type": codec}
     if "message.max.bytes" not in invocation.properties:
         config["max.request.size"] = _RECORD_BYTES_MAX
-    with (
-        InputSource.open(file) as source,
-        _progress(invocation, topic, source) as progress,
-        LineSender(invocation, config, source, topic, partition) as sender,
-    ):
-        if source.isatty():
-            invocation.output.note(f"each line is a record for {topic}; press Ctrl-D to finish")
-        lines = TextInput(io.BufferedReader(source), raw=raw)
-        if lines.note:
-            invocation.output.note(lines.note)
-        sender.send_lines(lines, json_reader.read if from_json else read_text, progress)
-    for note in json_reader.notes():
-        invocation.output.note(note)
-    sender.report()
+    with InputSource.open(file) as source, GracefulStop(invocation, source) as stop:
+        with (
+            _progress(invocation, topic, source) as progress,
+            LineSender(invocation, config, source, stop, topic, partition) as sender,
+        ):
+            if source.isatty():
+                invocation.output.note(f"each line is a record for {topic}; press Ctrl-D to finish")
+            lines = TextInput(io.BufferedReader(source), raw=raw)
+            if lines.note:
+                invocation.output.note(lines.note)
+            sender.send_lines(lines, json_reader.read if from_json else read_text, progress)
+        for note in json_reader.notes():
+            invocation.output.note(note)
+        sender.report()
 
 
 def _progress(

@@ -21,6 +21,8 @@ class InputSource(io.RawIOBase):
         self.size = found.st_size if stat.S_ISREG(found.st_mode) else None
         #: Called before each read, and repeatedly while the read waits.
         self.on_wait: Callable[[], None] = lambda: None
+        self.is_pipe = self.size is None and not file.isatty()
+        self.is_abandoned = False
         self._is_exhausted = False
 
     @classmethod
@@ -39,13 +41,17 @@ class InputSource(io.RawIOBase):
         poll.register(self._file, select.POLLIN)
         return not any(events & select.POLLHUP for _, events in poll.poll(0))
 
+    def abandon(self) -> None:
+        """Make reads return the end of the input. Any thread may call this."""
+        self.is_abandoned = True
+
     def readinto(self, buffer: Any) -> int | None:
         """See ``io.RawIOBase``."""
         self.on_wait()
         if self.size is None and sys.platform != "win32":  # Windows can only select sockets.
-            while not select.select([self._file], [], [], _WAIT_S)[0]:
+            while not (self.is_abandoned or select.select([self._file], [], [], _WAIT_S)[0]):
                 self.on_wait()
-        count = self._file.readinto(buffer)
+        count = 0 if self.is_abandoned else self._file.readinto(buffer)
         self._is_exhausted = count == 0
         return count
 

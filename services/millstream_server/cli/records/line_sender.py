@@ -1,7 +1,8 @@
 """Sends the lines of ``produce``, and reports those that fail.
 
 A running program cannot repeat its output, and dies if its pipe is closed. So the sender waits for
-the cluster as long as the input has a writer. Otherwise it fails after a timeout.
+the cluster as long as the input has a writer. Otherwise it fails after a timeout. The first
+connection always has a timeout, because a wrong address looks the same as an outage.
 """
 
 from collections import deque
@@ -13,19 +14,23 @@ from typing import Any, Self
 from millstream import (
     MillstreamError,
     PermissionDeniedError,
+    Producer,
     RecordTooLargeError,
     TimedOutError,
+    UnavailableError,
     UnknownPartitionError,
     UnknownTopicError,
 )
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
+    EXIT_INTERRUPTED,
     CommandError,
     exit_code_of,
     sentence_of,
 )
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.records.graceful_stop import GracefulStop
 from millstream_server.cli.records.input_source import InputSource
 
 # Records never expire, and a quiet topic's metadata is kept, because buffering requires it.
@@ -70,14 +75,16 @@ class LineSender:
         invocation: Invocation,
         config: Mapping[str, object],
         source: InputSource,
+        stop: GracefulStop,
         topic: str,
         partition: int | None,
     ) -> None:
         """Connect a producer with the settings in ``config``."""
         self._invocation = invocation
         self._source = source
+        self._stop = stop
         config = {**config, **(_PIPE_SETTINGS if source.size is None else {})}
-        self._producer = invocation.producer(config)
+        self._producer = self._connect(config)
         self._pending_max = self._producer._config.buffer_memory // _RECEIPT_BYTES
         # If the user has set delivery.timeout.ms, only that timeout applies.
         given = "delivery.timeout.ms" in invocation.properties
@@ -100,6 +107,24 @@ class LineSender:
         # The messages about the current stall that have been printed.
         self._announced: set[str] = set()
         source.on_wait = self._check
+        stop.count_waiting = lambda: len(self._producer)
+
+    def _connect(self, config: Mapping[str, object]) -> Producer:
+        invocation = self._invocation
+        try:
+            return invocation.producer(config)
+        except UnavailableError as error:
+            text = f"{sentence_of(error, invocation.bootstrap_servers)}; nothing was sent"
+            if "default.api.timeout.ms" in invocation.properties:  # It overrides --timeout.
+                advice = "raise default.api.timeout.ms"
+            else:
+                advice = "raise --timeout, as in `--timeout 24h`"
+            if "setting" not in error.details:  # Waiting does not fix a wrong setting.
+                text += f"; to wait longer for the first connection, {advice}"
+            raise CommandError(text, exit_code_of(error)) from error
+        except KeyboardInterrupt:
+            invocation.output.warn("millstream: stopped before connecting; nothing was sent")
+            raise
 
     def __enter__(self) -> Self:
         return self
@@ -107,9 +132,13 @@ class LineSender:
     def __exit__(self, kind: Any, error: BaseException | None, traceback: Any) -> None:
         """Close the producer. After Ctrl-C or SIGTERM, report the lines that were dropped."""
         self._producer.__exit__(kind, error, traceback)
-        if isinstance(error, KeyboardInterrupt):
-            self._settle()
-            self._report_new_failures()
+        if not isinstance(error, KeyboardInterrupt):
+            return
+        self._settle()
+        try:
+            self.report()
+        except CommandError as failure:
+            raise CommandError(failure.message, EXIT_INTERRUPTED) from None
 
     def send_lines(
         self,
@@ -121,10 +150,14 @@ class LineSender:
         ``send``, or to None if it holds no record. A line that is invalid or too large is counted
         as failed, and the others are sent. Raises CommandError if the first record is invalid,
         because the input then has another format."""
-        number = 0
+        handled = 0
         try:
             for number, line in enumerate(lines, 1):
-                self._send_line(number, line, read)
+                if self._stop.signal_number and not line.endswith(b"\n"):
+                    self._fail(number, "the line was incomplete when the input was interrupted")
+                else:
+                    self._send_line(number, line, read)
+                handled = number
                 progress.advance(len(line))
                 self._settle()
                 if len(self._pending) > self._pending_max:
@@ -133,8 +166,13 @@ class LineSender:
                     self._stopped_at = number
                     break
         except UnicodeDecodeError as error:
-            self._fail(number + 1, f"the input is not valid {error.encoding.upper()}")
-            self._stopped_at = number
+            self._fail(handled + 1, f"the input is not valid {error.encoding.upper()}")
+            self._stopped_at = handled
+        except KeyboardInterrupt:
+            self._stopped_at = handled
+            raise
+        if self._source.is_abandoned:
+            self._stopped_at = handled
         self._wait_for_results()
 
     def _send_line(
@@ -269,6 +307,7 @@ class LineSender:
             left = self._producer.flush(self._wait_s_max)
             self._aborted = left >= waiting
             waiting = left
+        self._stop.finish()
         self._settle(everything=True)
         if self._aborted:
             self._producer.purge()
@@ -301,13 +340,16 @@ class LineSender:
     def report(self) -> None:
         """Print how many records were sent. Raises CommandError if any record failed."""
         failures = self._failures
+        unread = ""
+        if self._stopped_at is not None:
+            unread = f"; the input was not read after line {self._stopped_at}"
         if failures.count:
-            text = failures.describe(self._invocation.bootstrap_servers)
-            if self._stopped_at is not None:
-                text += f"; the input was not read after line {self._stopped_at}"
+            text = failures.describe(self._invocation.bootstrap_servers) + unread
             total = failures.count + self._delivered
             code = EXIT_FAILED if isinstance(failures.error, str) else exit_code_of(failures.error)
             raise CommandError(f"{failures.count} of {total} records were not sent {text}", code)
         verb = "would send" if self._invocation.dry_run else "sent"
         noun = "record" if self._delivered == 1 else "records"
-        self._invocation.output.note(f"{verb} {self._delivered} {noun} to {self._topic}")
+        output = self._invocation.output
+        show = output.warn if unread and self._source.is_pipe else output.note
+        show(f"{verb} {self._delivered} {noun} to {self._topic}{unread}")
