@@ -248,7 +248,7 @@ kafka-spark: setup ## Copy one topic to another with Spark Structured Streaming:
 	@$(BIN)/python -m tools.campaigns.kafka.spark
 
 .PHONY: overload
-overload: setup ## Send ten times the load that nodes can handle, through each protocol: ONLY NODES SECONDS SENDERS JUDGE
+overload: setup ## Send ten times the load that nodes can handle, through each protocol: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
 	@$(BIN)/python -m tools.campaigns.overload
 
 .PHONY: storm
