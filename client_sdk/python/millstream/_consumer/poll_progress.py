@@ -61,8 +61,10 @@ class _Usage:
         if not self.loops:
             return [] if self.is_indexed else list(self.items)
         now = activity.steps
-        # A loop without output only inspects the records, if no output follows it either.
-        loops = [loop for loop in self.loops if loop.began_at < now] or self.loops
+        loops = self.loops
+        if any(loop.has_worked(now) for loop in loops):
+            # A loop after the last output only inspects the records.
+            loops = [loop for loop in loops if loop.began_at < now]
         if all(loop.is_complete and len(loop.items) == len(self.items) for loop in loops):
             return []
         # By identity: True for a processed item, False for an unprocessed item, or None if unclear.

@@ -418,6 +418,16 @@ async def test_a_block_for_one_partition_or_batch_does_not_commit_the_others(wor
     assert sorted(world.output() + uncommitted(world)) == [*DIGITS, b"8", b"9"]
 
 
+def test_a_poll_without_output_is_committed_after_a_look_at_its_first_record(world):
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        records = consumer.consume(8, LIMIT_S)
+        assert next(iter(records))
+        with producer.transaction(consumer):
+            assert values(records) == DIGITS
+    assert uncommitted(world) == []
+
+
 def test_no_block_overrides_explicit_offsets(world):
     world.feed(*DIGITS)
     with world.producer() as producer, world.consumer() as consumer:
