@@ -98,7 +98,8 @@ def _time(name: str, time: Time | None) -> str:
 def _milliseconds(moment: datetime) -> int:
     """Convert a datetime. One without a zone is in local time, as everywhere in Python."""
     try:
-        aware = moment if moment.tzinfo else moment.astimezone()
+        # In Python 3.11, ``astimezone`` is an hour early for a time that daylight saving skips.
+        aware = moment if moment.tzinfo else EPOCH + timedelta(seconds=moment.timestamp())
     except (OverflowError, ValueError):
         raise InvalidRequestError(f"{moment!r} is out of range for the local time zone") from None
     return (aware - EPOCH) // _MILLISECOND

@@ -94,8 +94,9 @@ def _calendar_ms(text: str, now_ms: int, zone: tzinfo | None) -> int:
         words = [day.isoformat(), *clock]
     moment = datetime.fromisoformat("T".join(words))
     if moment.tzinfo is None:
-        # Without a zone, ``astimezone`` assumes local time.
-        moment = moment.astimezone() if zone is None else moment.replace(tzinfo=zone)
+        # Without a zone, ``timestamp`` assumes local time. Unlike ``astimezone`` in Python 3.11, it
+        # moves a time that daylight saving skips forward (PEP 495).
+        moment = moment.replace(tzinfo=zone)
     return round(moment.timestamp() * 1000)
 
 
