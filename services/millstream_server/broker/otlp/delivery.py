@@ -109,7 +109,7 @@ class Delivery:
             if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
                 raise unavailable(error) from None
             if len(records) == 1:
-                self.reject(1, error)
+                self.reject(1, ServiceError(error.reason, f"{error.message} (topic {topic})"))
                 return
         middle = len(records) // 2
         await self._publish(topic, partition, records[:middle])
