@@ -35,7 +35,7 @@ class TransactionMetrics(Collector):
         ending_ms = [now_ms - one.updated_ms for one in active if one.is_ending]
         yield GaugeMetricFamily(
             "millstream_transactional_ids",
-            "Transactional ids that this coordinator stores.",
+            "Transactional ids of this coordinator that have not expired.",
             sum(len(core.transactions) - len(core.expired) for core in cores),
         )
         yield GaugeMetricFamily("millstream_transactions_open", "Open transactions.", len(open_ms))
