@@ -70,8 +70,8 @@ _SECURITY_SERVICE = Service(
 )
 
 
-def _ignore(peer: str, reason: str) -> None:
-    """Stands for the log of rejected clients."""
+def _ignore(*_: object) -> None:
+    """Stands for the log of rejected clients and exports."""
 
 
 def check_grpc_port(data: bytes) -> None:
