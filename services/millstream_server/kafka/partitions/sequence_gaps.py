@@ -7,7 +7,7 @@ sequence number, so the rejected batch could never be stored. Therefore a batch 
 follows a rejected batch is rejected for the same reason.
 
 This does not apply after an error that producers do not retry. A transactional producer may then
-abort and continue with the next sequence number, so each batch would pass the error on for ever.
+abort and continue with the next sequence number, so each batch would pass the error on forever.
 """
 
 from struct import Struct
