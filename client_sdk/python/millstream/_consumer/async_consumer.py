@@ -252,12 +252,14 @@ class AsyncConsumer(UnsupportedConsumerNames):
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
         """Iterate over records indefinitely. Raises partition and group errors."""
+        transactions = self._core.transaction_offsets
+        loop = transactions.begin_loop()
         while True:
             iterator = await self._poll(self._core.delivery.iterate, None)
             assert iterator is not None
             now = Real.monotonic
             yield_at = now() + YIELD_INTERVAL_S
-            for record in iterator:
+            for record in loop.watch(iterator) if transactions.is_watching else iterator:
                 yield record
                 if now() >= yield_at:
                     await self._check_session()

@@ -492,6 +492,8 @@ class ConsumerCore:
     ) -> GroupOffsets:
         """Take the offsets for a transaction; see ``TransactionOffsets.take``."""
         self.delivery.update_position()
+        if ends_block:
+            self.give_back(self.transaction_offsets.take_left_in_block())
         # The offset of a deleted topic would make every transaction fail.
         idle = [
             name

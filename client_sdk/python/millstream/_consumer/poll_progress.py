@@ -5,8 +5,8 @@ therefore note each loop over them. A loop that is still running, or was left ea
 processed the records that it has not reached. It has processed its current record if the
 application has sent output or begun a transaction since it received that record.
 
-A poll counts as processed if the application has not looked at it, or has copied it. This module
-does no I/O.
+A poll counts as processed if the application has not looked at it, or has copied it;
+``other_loops`` checks the loops over such a copy. This module does no I/O.
 """
 
 import sys
@@ -75,7 +75,13 @@ class _Usage:
             is_current_done = loop.until(now) > loop.advanced_at
             has_later_output = now > loop.until(now)
             is_search = loop.is_expression and has_later_output and not loop.has_worked(now)
-            if loop.is_complete or is_search:
+            # ``zip`` and a size limit stop at the last item, before the list reports its end.
+            has_collected_all = (
+                loop.count == len(ids)
+                and not loop.has_worked(now)
+                and now > max(loop.until(now), activity.begun_at)
+            )
+            if loop.is_complete or is_search or has_collected_all:
                 verdicts.update(dict.fromkeys(ids, True))
                 covered.update(ids)
             elif not covered.issuperset(ids) or self._is_main_loop(loop, activity):
@@ -94,7 +100,9 @@ class _Usage:
         if any(other.is_complete and other.has_worked(now) for other in self.loops):
             return False
         has_all_output = loop.began_at <= activity.begun_at and loop.until(now) == now
-        return has_all_output and loop.has_worked(now) and loop.count < len(loop.items)
+        in_block = [other for other in self.loops if other.began_at >= activity.begun_at]
+        is_left_at_once = loop.count == 1 and not loop.is_expression and in_block == [loop]
+        return has_all_output and (loop.has_worked(now) or is_left_at_once)
 
     def _rest(self, verdicts: dict[int, bool | None]) -> list[Item]:
         """Return the unprocessed items. A slice such as ``records[1:]`` skips the earlier items."""
@@ -139,6 +147,13 @@ class PollProgress:
         if not any(self._loops()):
             return []
         return [item for usage in self._usages for item in usage.unprocessed(self.activity)]
+
+    def copied_items(self) -> list[Item]:
+        """Return all items if the application may be processing several of them from a copy."""
+        now = self.activity.steps
+        if self.size == 1 or any(loop.has_worked(now) for loop in self._loops()):
+            return []
+        return [item for usage in self._usages for item in usage.items]
 
     def check_reading(self) -> None:
         """Raise UnclearProgressError if the application has only picked some items by index, or

@@ -202,10 +202,13 @@ class Consumer(UnsupportedConsumerNames):
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
         """Iterate over records indefinitely. Raises partition and group errors."""
+        transactions = self._transaction_offsets
+        loop = transactions.begin_loop()
         while True:
             chunk = self._next_chunk(None)
+            iterator = iter(()) if chunk is None else chunk.iterator
             check_at, now = self._check_at, Real.monotonic
-            for record in () if chunk is None else chunk.iterator:
+            for record in loop.watch(iterator) if transactions.is_watching else iterator:
                 yield record
                 if now() >= check_at:
                     self._thread.run(self._client.check_session())
@@ -274,6 +277,7 @@ class Consumer(UnsupportedConsumerNames):
 
     def _buffered(self) -> Chunk | None:
         """Return the buffered records, or None if a call to the loop thread is due."""
+        self._transaction_offsets.loop.current = None
         if (progress := self._transaction_offsets.progress) is not None:
             if progress.is_interrupted:
                 return None

@@ -11,6 +11,7 @@ from millstream._client.config import ConsumerConfig
 from millstream._client.offsets import OffsetAndMetadata, TopicPartition
 from millstream._client.transaction_input import Activity, next_moment
 from millstream._consumer.commits import as_commit
+from millstream._consumer.other_loops import ConsumerLoop, CopyLoopDetector
 from millstream._consumer.poll_progress import (
     Item,
     PollProgress,
@@ -31,6 +32,7 @@ from millstream._loggers import get_logger
 _log = get_logger("millstream.offsets")
 # After this many polls in a row without a processed record, the application is in an endless loop.
 _STALLED_POLLS_MAX = 3
+_STALLED = "the loop keeps stopping at its first record without output"
 _ADVICE = "use producer.process(), or pass the offsets to send_offsets()"
 
 
@@ -68,6 +70,10 @@ class TransactionOffsets:
         self.activity = Activity()
         # The application's progress in the last poll, if that has returned lists.
         self.progress: PollProgress | None = None
+        # The latest ``for record in consumer``, and the record at which its predecessor was left.
+        self.loop = ConsumerLoop(self.activity)
+        self._left_behind: list[ConsumerRecord] = []
+        self._copy_loops = CopyLoopDetector()
         # False if transactions are not expected, so that loops need not pay for the observation.
         self.is_watching = bool(config.group_id) and not config.enable_auto_commit
         # The last poll's records below these offsets count as processed, because of an explicit
@@ -117,7 +123,7 @@ class TransactionOffsets:
     def sought(self, partition: Partition) -> None:
         """Note that the application has chosen a partition's position."""
         self.rewound, self._unclear = False, ""
-        self._settled[partition.name] = None
+        self._settled[partition.name] = self.loop.current = None
         if self._failed is None:
             partition.skipped.clear()
 
@@ -131,17 +137,35 @@ class TransactionOffsets:
         self._settled, self._whole_poll_in = {}, -1
         return list(map(progress.watch, lists))
 
+    def begin_loop(self) -> ConsumerLoop:
+        """Note that the application has begun to iterate over the consumer."""
+        if self.loop.has_worked:
+            self._left_behind = self.loop.take_unprocessed()
+        self.loop = ConsumerLoop(self.activity)
+        return self.loop
+
+    def take_left_in_block(self) -> list[ConsumerRecord]:
+        """Return the unprocessed record at which the ending block has left its loop."""
+        if self.loop.current is None or self.loop.began_at < self.activity.begun_at:
+            return []
+        left = self.loop.take_unprocessed()
+        self._stalled_polls = self._stalled_polls + 1 if left and not self.loop.has_worked else 0
+        if self._stalled_polls > _STALLED_POLLS_MAX:
+            self._unclear = _STALLED
+        return left
+
     def polled(self) -> None:
         """Note that a new poll has begun."""
-        self.rewound = False
+        self.rewound, self.loop.current = False, None
         self.first_poll = self.first_poll or next_moment()
         self._settled.clear()
 
-    def take_abandoned(self) -> list[Item]:
+    def take_abandoned(self) -> Sequence[Item]:
         """End the last poll, and return the items that the next poll must deliver again."""
         progress, self.progress = self.progress, None
+        left, self._left_behind = self._left_behind, []
         if progress is None:
-            return []
+            return left
         try:
             rest = self._unsettled(progress.abandoned()) if progress.is_interrupted else []
         except UnclearProgressError as error:
@@ -197,7 +221,7 @@ class TransactionOffsets:
             raise _misuse(
                 "an abort has rewound the consumer; discard its earlier records, and poll again"
             )
-        skipped = self.take_skipped()
+        skipped, self.loop.current = self.take_skipped(), None
         if given is None:
             # After another loop over the aborted poll, the earlier records have their output again.
             if (
@@ -270,7 +294,10 @@ class TransactionOffsets:
                 raise
             rest = []  # The application's seek says where it has stopped.
         if len(rest) == progress.size and self._stalled_polls >= _STALLED_POLLS_MAX:
-            raise UnclearProgressError("the loop keeps stopping at its first record without output")
+            raise UnclearProgressError(_STALLED)
+        copied = self._unsettled(progress.copied_items()) if ends_block and not rest else []
+        if copied and self._copy_loops.is_looping_over(copied):
+            raise UnclearProgressError("the transaction is inside a loop over a copy of the poll")
         progress.hold(rest)
         return rest
 
@@ -295,13 +322,13 @@ class TransactionOffsets:
         return self.activity.steps > self.activity.begun_at
 
     def _warn_if_poll_is_committed(self) -> None:
-        """Warn if work follows a poll's offsets, as it does in a loop over a copy of the poll."""
+        """Warn if work follows a poll's offsets, as in a loop over values computed from it."""
         if (
             self._whole_poll_in not in (-1, self.activity.begun_at)
             and self.progress is not None
             and not self._has_warned
         ):
-            self._has_warned = True
+            self._has_warned, self._copy_loops = True, CopyLoopDetector()
             _log.warning(
                 "an earlier transaction has committed the offsets of the whole poll; if this "
                 "transaction processes more of its records, an abort or a crash loses them: %s",
@@ -316,6 +343,7 @@ class TransactionOffsets:
         self._warn_if_poll_is_committed()
         self._failed = self._current_record(iterated) or self._failed
         self.progress, self._unclear, self._stalled_polls = None, "", 0
+        self.loop.current = None
         self._explicit.clear()
         partitions = self._partitions.values()
         has_records = any(one.position != one.processed for one in partitions)

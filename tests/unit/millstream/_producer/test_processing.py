@@ -322,6 +322,38 @@ def whole_after_concatenation(records, block, send):
             send(record)
 
 
+def whole_sorted(records, block, send):
+    ordered = sorted(records, key=lambda record: record.value)
+    with block():
+        for record in ordered:
+            send(record)
+
+
+def whole_up_to_a_limit(records, block, send):
+    gathered = []
+    for record in records:
+        gathered.append(record)
+        if len(gathered) == len(records):
+            break
+    whole_sorted(gathered, block, send)
+
+
+def each_sorted(records, block, send):
+    each_record(sorted(records), block, send)
+
+
+def each_filtered(records, block, send):
+    each_record([record for record in records if int(record.value) % 3], block, send)
+
+
+def each_partition(records, block, send):
+    groups = {}
+    for record in records:
+        groups.setdefault(record.partition, []).append(record)
+    for group in groups.values():
+        whole_sorted(group, block, send)
+
+
 def each_index(records, block, send):
     for index in range(len(records)):
         with block():
@@ -360,6 +392,9 @@ def run(program, world, producer, consumer, records, *, crash_at=None):
 
 PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
+WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
+UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
+UNKNOWN += [each_sorted, each_filtered, each_partition]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
@@ -372,7 +407,7 @@ def test_a_block_commits_only_the_processed_part_of_a_poll(world, program):
     assert sorted(output + uncommitted(world)) == DIGITS
 
 
-@pytest.mark.parametrize("program", [*PARTIAL, whole_with_searches, whole_after_concatenation])
+@pytest.mark.parametrize("program", PARTIAL + WHOLE)
 def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     world.feed(*DIGITS)
     with world.producer() as producer, world.consumer() as consumer:
@@ -382,9 +417,7 @@ def test_later_polls_deliver_exactly_the_unprocessed_records(world, program):
     assert (world.output(), uncommitted(world)) == (DIGITS, [])
 
 
-@pytest.mark.parametrize(
-    "program", [each_index, each_popped, each_record_backwards, output_after_a_break]
-)
+@pytest.mark.parametrize("program", UNKNOWN)
 def test_a_block_commits_nothing_if_its_processed_records_are_unknown(world, program):
     world.feed(*DIGITS)
     with (
@@ -394,6 +427,45 @@ def test_a_block_commits_nothing_if_its_processed_records_are_unknown(world, pro
     ):
         run(program, world, producer, consumer, consumer.consume(8, LIMIT_S))
     assert (world.output(), uncommitted(world)) == ([], DIGITS)
+
+
+@pytest.mark.parametrize("count", [0, 3, 7])
+@pytest.mark.parametrize("is_iterating", [False, True])
+def test_the_record_at_a_break_is_not_committed(world, is_iterating, count):
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        records = consumer if is_iterating else consumer.consume(8, LIMIT_S)
+        assert is_iterating or values(records) == DIGITS
+        with producer.transaction(consumer):
+            for index, record in enumerate(records):
+                if index == count:
+                    break
+                producer.send(world.sink, record.value)
+        delivered_again = values(consumer.consume(8 - count, LIMIT_S))
+    assert delivered_again == uncommitted(world)
+    assert sorted(world.output() + delivered_again) == DIGITS
+
+
+async def test_a_new_loop_over_the_consumer_receives_the_record_at_the_last_break(world):
+    world.feed(*DIGITS)
+    async with world.producer(AsyncProducer) as producer, world.consumer(AsyncConsumer) as consumer:
+        for _ in range(2):
+            count = itertools.count()
+            async for record in consumer:
+                if next(count) == 2:
+                    break
+                async with producer.transaction(consumer):
+                    await producer.send(world.sink, record.value)
+    assert sorted(world.output() + uncommitted(world)) == DIGITS
+
+
+def test_records_that_a_loop_over_the_consumer_collects_are_committed(world):
+    world.feed(*DIGITS)
+    with world.producer() as producer, world.consumer() as consumer:
+        for count in (1, 7):
+            with producer.transaction(consumer):
+                producer.send_many(world.sink, values(itertools.islice(consumer, count)))
+    assert (world.output(), uncommitted(world)) == (DIGITS, [])
 
 
 async def test_a_block_for_one_partition_or_batch_does_not_commit_the_others(world):
@@ -524,10 +596,12 @@ def test_one_transaction_per_record_can_write_a_dead_letter_after_a_seek(world):
     assert (world.output(), uncommitted(world)) == ([b"1", b"2", b"4", b"5", b"dead"], [])
 
 
-def test_several_transactions_for_a_copy_of_a_poll_cause_a_warning(world, caplog):
+def test_several_transactions_for_values_computed_from_a_poll_cause_a_warning(world, caplog):
     world.feed(*DIGITS)
     with world.producer() as producer, world.consumer() as consumer:
-        run(each_record, world, producer, consumer, sorted(consumer.consume(8)), crash_at=1)
+        for value in values(consumer.consume(8)):
+            with producer.transaction(consumer):
+                producer.send(world.sink, value)
     assert caplog.text.count("offsets of the whole poll") == 1
 
 
