@@ -9,6 +9,7 @@ from prometheus_client import CollectorRegistry
 
 from millstream.testing import Cluster
 from millstream_server.runtime.monitoring.admin_server import AdminServer
+from tests.fakes.traced_memory import start_tracing
 from tools.campaigns.overload.rejected_requests import REQUEST_BYTES, SETTINGS, prepare_kinds
 
 
@@ -31,10 +32,10 @@ async def test_no_port_keeps_a_rejected_request_in_memory() -> None:
         kinds = await asyncio.to_thread(prepare_kinds, *ports, await admin.start("127.0.0.1", 0))
         gc.disable()
         stack.callback(gc.enable)
+        start_tracing()
         stack.callback(tracemalloc.stop)
         for name, kind in kinds.items():
             assert await kind.send() == kind.expected, name  # loads the code of this kind
-            tracemalloc.start()
+            tracemalloc.clear_traces()
             await kind.send()
             assert await falls_below(REQUEST_BYTES // 4), name
-            tracemalloc.stop()

@@ -24,6 +24,7 @@ from millstream_server.security.authentication.scram_exchange import ScramExchan
 from millstream_server.security.quotas.accounts import Accounts
 from tests.fakes.held_timers import HELD_S, HeldTimers
 from tests.fakes.reading import until
+from tests.fakes.traced_memory import start_tracing
 from tests.security.kafka_clients import confluent_settings, python_settings
 from tests.security.secured import TIMEOUT_S, secured_cluster
 
@@ -337,7 +338,7 @@ def test_a_connection_without_a_login_holds_little_memory(secured, monkeypatch, 
         return tracemalloc.get_traced_memory()[0]
 
     with ExitStack() as stack:
-        tracemalloc.start()
+        start_tracing()
         stack.callback(tracemalloc.stop)
         before = held_bytes()
         wires = [stack.enter_context(closing(Wire(secured))) for _ in range(count)]

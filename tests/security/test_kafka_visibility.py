@@ -1,6 +1,7 @@
 """The resources that the Kafka port shows to a caller with few permissions, on several nodes."""
 
 import struct
+import sys
 import tracemalloc
 import uuid
 
@@ -227,10 +228,12 @@ def test_a_connection_does_not_remember_every_name_that_it_asks_for(nodes):
         try:
             for round_ in range(4):
                 ask(client, round_)
-            held_bytes = tracemalloc.get_traced_memory()[0]
+            client.call(request("api_versions", 0, {}))  # The node is done with the last round.
+            blocks = tracemalloc.take_snapshot().traces
         finally:
             tracemalloc.stop()
-    assert held_bytes < 3 * 1024 * 1024
+    # Other threads allocate memory too, so only the blocks with the size of a name count.
+    assert sum(block.size == sys.getsizeof("x" * 249) for block in blocks) < 6000
 
 
 def test_reassignments_elections_and_log_dirs_need_permissions_and_hide_topics(tmp_path):

@@ -23,6 +23,7 @@ from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import broker_service_pb2_grpc
 from millstream_server.security.authentication.authenticator import Authenticator
 from tests.fakes.raw_http2 import RawClient
+from tests.fakes.traced_memory import start_tracing
 from tests.programs import installed
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
 from tests.security.stranger_traffic import GRPC, PUBLISH, grpc_traffic, headers
@@ -94,7 +95,7 @@ async def test_a_connection_without_a_login_holds_little_memory(port, monkeypatc
         probe = await stack.enter_async_context(RawClient(port))
         probe.greet()
         clients = [await stack.enter_async_context(RawClient(port)) for _ in range(count)]
-        tracemalloc.start()
+        start_tracing()
         stack.callback(tracemalloc.stop)
         for client in clients:
             client.writer.transport.pause_reading()

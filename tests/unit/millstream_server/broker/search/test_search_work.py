@@ -17,6 +17,7 @@ from millstream_server.broker.search.running import Search
 from millstream_server.broker.search.scanning.scan import scan
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
+from tests.fakes.traced_memory import start_tracing
 
 both_orders = pytest.mark.parametrize("newest_first", [False, True])
 both_formats = pytest.mark.parametrize("batch_of", [stored_batch, stored_kafka_batch])
@@ -131,7 +132,7 @@ async def test_the_waiting_hits_stay_within_the_memory_limit():
     random, memory_bytes = Random(1), 1 << 20
     unordered = [random.sample(range(1000), 50) for _ in range(20)]
     leaders = CountingLeaders(unordered, 5, line=b"x" * 5000)
-    tracemalloc.start()
+    start_tracing()
     try:
         hits = [len(response.hits) async for response in responses_of(leaders, memory_bytes)]
         _, peak_bytes = tracemalloc.get_traced_memory()

@@ -32,6 +32,7 @@ from millstream_server.runtime.web.console_origins import ConsoleOrigins
 from millstream_server.runtime.web.front import WebFront
 from millstream_server.runtime.web.static_files import accepts_gzip
 from tests.fakes.raw_http2 import RawClient
+from tests.fakes.traced_memory import start_tracing
 from tests.fakes.waiting import until
 from tests.security.stranger_traffic import GREETING, headers
 from tests.unit.millstream_server.runtime.web.test_front import both_versions, response
@@ -258,7 +259,7 @@ async def test_a_client_that_keeps_sending_but_reads_no_file_is_closed(large):
 async def test_a_client_that_reads_no_file_holds_little_memory(large, version):
     requests = [get(version, "/large.js", stream_id) for stream_id in range(1, 17, 2)]
     data = requests[0] if version == 1 else WIDE_OPEN + b"".join(requests)
-    tracemalloc.start()
+    start_tracing()
     try:
         with await large.connect_without_reading(data):
             await settle()
