@@ -38,12 +38,12 @@ from millstream_server.broker.replication.followed_partitions import FollowedPar
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
-from millstream_server.broker.search.searching import Searching
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.logs.queries.service import Searching
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable

@@ -25,9 +25,9 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.search.partition_search import PartitionSearch
-from millstream_server.broker.search.scope import ENTRIES_MAX
-from millstream_server.broker.search.searching import Searching
+from millstream_server.logs.queries.partition_search import PartitionSearch
+from millstream_server.logs.queries.scope import ENTRIES_MAX
+from millstream_server.logs.queries.service import Searching
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,

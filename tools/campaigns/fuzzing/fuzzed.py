@@ -38,9 +38,9 @@ from millstream.transport.server_call import Priority
 from millstream.transport.server_connection import ServerConnection
 from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
-from millstream_server.broker.search.query.line import Line
-from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.broker.search.scanning.needles import Prefilter
+from millstream_server.logs.queries.language.line import Line
+from millstream_server.logs.queries.language.parser import QueryError, parse_query
+from millstream_server.logs.queries.scanning.needles import Prefilter
 from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
 from tools.campaigns.fuzzing.wire import Wire, run
 

@@ -114,7 +114,7 @@ def test_a_client_command_imports_no_other_command_and_no_server(arguments, modu
 
 
 def test_a_search_worker_does_not_import_msgspec():
-    code = "import sys, millstream_server.broker.search.scanning.worker; print(*sys.modules)"
+    code = "import sys, millstream_server.logs.queries.scanning.worker; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert "msgspec" not in modules
 

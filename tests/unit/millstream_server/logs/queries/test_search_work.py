@@ -11,10 +11,10 @@ import pytest
 from millstream.record import parse_header
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.memory import MergeMemory
-from millstream_server.broker.search.position import PartitionRange, Position
-from millstream_server.broker.search.running import Search
-from millstream_server.broker.search.scanning.scan import scan
+from millstream_server.logs.queries.memory import MergeMemory
+from millstream_server.logs.queries.position import PartitionRange, Position
+from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.search import Search
 from millstream_server.storage.batches import kafka_records
 from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 from tests.fakes.traced_memory import start_tracing

@@ -15,13 +15,13 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.search.leaders import Leaders
-from millstream_server.broker.search.memory import MergeMemory, size_factor
-from millstream_server.broker.search.merge import Merge, Page, Span
-from millstream_server.broker.search.position import PartitionRange, Position
-from millstream_server.broker.search.query.habits import Hint
-from millstream_server.broker.search.scope import Scope
-from millstream_server.broker.search.totals import Totals
+from millstream_server.logs.queries.language.foreign_syntax import Hint
+from millstream_server.logs.queries.leaders import Leaders
+from millstream_server.logs.queries.memory import MergeMemory, size_factor
+from millstream_server.logs.queries.merge import Merge, Page, Span
+from millstream_server.logs.queries.position import PartitionRange, Position
+from millstream_server.logs.queries.scope import Scope
+from millstream_server.logs.queries.totals import Totals
 
 _Responses = AsyncGenerator[search_pb.SearchResponse, None]
 

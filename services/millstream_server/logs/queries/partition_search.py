@@ -8,7 +8,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.search.scanning.workers import Workers
+from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.spans import FileRange, Span
 from millstream_server.storage.model.errors import StorageError

@@ -2,9 +2,9 @@
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.search.position import Position
-from millstream_server.broker.search.query.habits import Hint
-from millstream_server.broker.search.query.parser import QueryError, hints_about
+from millstream_server.logs.queries.language.foreign_syntax import Hint
+from millstream_server.logs.queries.language.parser import QueryError, hints_about
+from millstream_server.logs.queries.position import Position
 from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 _COUNT_FIELDS_MAX = 4

@@ -9,8 +9,8 @@ import time
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.scanning.scan import scan
-from millstream_server.broker.search.scanning.worker_wire import LENGTH
+from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.scanning.worker_wire import LENGTH
 from millstream_server.runtime.system.memory import (
     collect_garbage_rarely,
     keep_big_blocks_on_the_heap,

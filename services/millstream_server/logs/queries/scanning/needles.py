@@ -12,9 +12,9 @@ import re
 
 import stringzilla
 
-from millstream_server.broker.search.query.folding import fold
-from millstream_server.broker.search.query.levels import SEVERITY_NUMBER, SEVERITY_RANKS
-from millstream_server.broker.search.query.terms import Required, Severities
+from millstream_server.logs.queries.language.folding import fold
+from millstream_server.logs.queries.language.levels import SEVERITY_NUMBER, SEVERITY_RANKS
+from millstream_server.logs.queries.language.terms import Required, Severities
 
 _LOWER_CASE = bytes(range(256)).lower()
 # Printable ASCII, except for the characters that have a short escape.

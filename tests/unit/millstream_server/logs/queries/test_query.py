@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from millstream_server.broker.search.query.line import Line
-from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.broker.search.scanning.needles import Prefilter
+from millstream_server.logs.queries.language.line import Line
+from millstream_server.logs.queries.language.parser import QueryError, parse_query
+from millstream_server.logs.queries.scanning.needles import Prefilter
 
 LINE = {
     "time": "2026-01-31T12:00:00.000Z",

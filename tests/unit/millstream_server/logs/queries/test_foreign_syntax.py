@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.broker.search.query.parser import QueryError, hints_about, parse_query
+from millstream_server.logs.queries.language.parser import QueryError, hints_about, parse_query
 
 
 @pytest.mark.parametrize(

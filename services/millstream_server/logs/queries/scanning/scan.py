@@ -13,13 +13,13 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.query.line import Line
-from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.broker.search.query.terms import Term
-from millstream_server.broker.search.scanning.candidates import BatchRecords, batch_records
-from millstream_server.broker.search.scanning.frames import Frames
-from millstream_server.broker.search.scanning.needles import Prefilter
-from millstream_server.broker.search.scanning.results import Counts, Hits
+from millstream_server.logs.queries.language.line import Line
+from millstream_server.logs.queries.language.parser import QueryError, parse_query
+from millstream_server.logs.queries.language.terms import Term
+from millstream_server.logs.queries.scanning.candidates import BatchRecords, batch_records
+from millstream_server.logs.queries.scanning.frames import Frames
+from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.logs.queries.scanning.results import Counts, Hits
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import uncompressed

@@ -15,10 +15,10 @@ import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.scanning.worker_wire import LENGTH
+from millstream_server.logs.queries.scanning.worker_wire import LENGTH
 from millstream_server.runtime.system.platform import schedule_as_batch
 
-_MODULE = "millstream_server.broker.search.scanning.worker"
+_MODULE = "millstream_server.logs.queries.scanning.worker"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
 _NICENESS = 10
 _IDLE_S = 600

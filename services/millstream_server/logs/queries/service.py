@@ -10,14 +10,14 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.search.leaders import Leaders
-from millstream_server.broker.search.memory import MergeMemory
-from millstream_server.broker.search.partition_search import PartitionSearch
-from millstream_server.broker.search.position import Position
-from millstream_server.broker.search.request import check_query, starting_position
-from millstream_server.broker.search.running import Search
-from millstream_server.broker.search.scanning.workers import Workers
-from millstream_server.broker.search.scope import Scope
+from millstream_server.logs.queries.leaders import Leaders
+from millstream_server.logs.queries.memory import MergeMemory
+from millstream_server.logs.queries.partition_search import PartitionSearch
+from millstream_server.logs.queries.position import Position
+from millstream_server.logs.queries.request import check_query, starting_position
+from millstream_server.logs.queries.scanning.workers import Workers
+from millstream_server.logs.queries.scope import Scope
+from millstream_server.logs.queries.search import Search
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
 from millstream_server.runtime.rpc.callers import Caller
 

@@ -10,11 +10,11 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CODEC_NUMBERS, CorruptBatchError, build_batch, parse_header
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.merge import Merge, Page
-from millstream_server.broker.search.position import PartitionRange
-from millstream_server.broker.search.scanning import needles
-from millstream_server.broker.search.scanning import scan as scanning
-from millstream_server.broker.search.scanning.scan import scan
+from millstream_server.logs.queries.merge import Merge, Page
+from millstream_server.logs.queries.position import PartitionRange
+from millstream_server.logs.queries.scanning import needles
+from millstream_server.logs.queries.scanning import scan as scanning
+from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import field_of, random_query, random_records, record_of

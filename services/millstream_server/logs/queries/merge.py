@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.search.position import PartitionRange
+from millstream_server.logs.queries.position import PartitionRange
 
 # Timestamp, index of the range and offset. All are negated if the newest hits come first.
 _Rank = tuple[float, int, int]

@@ -1,0 +1,1 @@
+"""Log lines: how they are interpreted, ingested and queried."""
