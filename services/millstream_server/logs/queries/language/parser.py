@@ -14,9 +14,9 @@ In a value without quotes, ``*`` is a wildcard, except in a regular expression o
 import operator
 import re
 
+from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.queries.language import foreign_syntax as habits
-from millstream_server.logs.queries.language.levels import rank_of
-from millstream_server.logs.queries.language.line import Field
 from millstream_server.logs.queries.language.terms import (
     AllOf,
     AnyOf,

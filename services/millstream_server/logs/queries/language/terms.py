@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from millstream._search.schema import LEVELS
-from millstream_server.logs.queries.language.folding import fold
-from millstream_server.logs.queries.language.levels import SEVERITY_NUMBER, SEVERITY_RANKS, rank_of
-from millstream_server.logs.queries.language.line import Field, Line
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.folding import fold
+from millstream_server.logs.line.levels import SEVERITY_NUMBER, SEVERITY_RANKS, rank_of
 
 
 class Severities(NamedTuple):

@@ -12,8 +12,8 @@ import re
 
 import stringzilla
 
-from millstream_server.logs.queries.language.folding import fold
-from millstream_server.logs.queries.language.levels import SEVERITY_NUMBER, SEVERITY_RANKS
+from millstream_server.logs.line.folding import fold
+from millstream_server.logs.line.levels import SEVERITY_NUMBER, SEVERITY_RANKS
 from millstream_server.logs.queries.language.terms import Required, Severities
 
 _LOWER_CASE = bytes(range(256)).lower()

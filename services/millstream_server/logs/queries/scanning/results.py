@@ -7,8 +7,8 @@ from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.fetch.decoding import plain_record
-from millstream_server.logs.queries.language.levels import usual_name
-from millstream_server.logs.queries.language.line import Field, Line
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.levels import usual_name
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.storage.batches.kafka_records import Fields
 

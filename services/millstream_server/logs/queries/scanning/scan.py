@@ -13,7 +13,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.language.line import Line
+from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.parser import QueryError, parse_query
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.candidates import BatchRecords, batch_records

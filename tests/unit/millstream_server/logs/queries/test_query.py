@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from millstream_server.logs.queries.language.line import Line
+from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.parser import QueryError, parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
 

@@ -1,7 +1,7 @@
 """Recognizes the names that logging libraries use for severity levels."""
 
 from millstream._search.schema import LEVELS, RANKS
-from millstream_server.logs.queries.language.folding import fold
+from millstream_server.logs.line.folding import fold
 
 #: The field in which a line has OpenTelemetry's number for its level.
 SEVERITY_NUMBER = "severity_number"
