@@ -18,7 +18,7 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
-from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, METHODS
+from millstream_server.logs.ingestion.otlp.services import EXPORT_BYTES_MAX, METHODS
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
 

@@ -20,11 +20,11 @@ from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.fetch.fetch_stream import FetchStream
 from millstream_server.broker.fetch.subscribing import Subscribing
-from millstream_server.broker.otlp.export import EXPORT, LogExports
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
 from millstream_server.logs.queries.partition_search import PartitionSearch
 from millstream_server.logs.queries.scope import ENTRIES_MAX
 from millstream_server.logs.queries.service import Searching

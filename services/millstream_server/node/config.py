@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
-from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.logs.ingestion.templates import check_key_template, check_topic_template
 from millstream_server.node.listener_checks import check_listeners
 from millstream_server.node.listener_syntax import parse_entries, split_override_key
 from millstream_server.node.listeners import Listener, listeners_of

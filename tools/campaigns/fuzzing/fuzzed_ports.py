@@ -18,13 +18,13 @@ from millstream.transport.messages import MessageFault, prefix
 from millstream.transport.time_budget import TimeBudget
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.services import UnservedExports
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Login
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
-from millstream_server.runtime.rpc.otlp import UnservedExports
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable

@@ -12,7 +12,7 @@ from typing import Any
 
 from millstream import Admin, NewTopic
 from millstream.transport import Channel
-from millstream_server.runtime.rpc.otlp import LOGS_METHOD, LOGS_PATH
+from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, LOGS_PATH
 from tools.campaigns.overload.rejected_requests import (
     SETTINGS,
     export,

@@ -37,7 +37,12 @@ from millstream.transport.messages import prefix
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.errors_pb2 import ErrorReason
-from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LOGS_PATH, METHODS
+from millstream_server.logs.ingestion.otlp.services import (
+    EXPORT_BYTES_MAX,
+    LOGS_METHOD,
+    LOGS_PATH,
+    METHODS,
+)
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.raw_http2 import RawClient
 from tools.campaigns.overload.kafka_load import encode_partition, encode_request

@@ -9,17 +9,17 @@ from prometheus_client import CollectorRegistry
 from millstream.transport import Limits, Server, TlsContext
 from millstream.transport.exchange import Web
 from millstream.transport.time_budget import TimeBudget
-from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.audit import Names
-from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.encodings import ENCODINGS
-from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
-from millstream_server.runtime.rpc.otlp import (
+from millstream_server.logs.ingestion.otlp.services import (
     EXPORT_BYTES_MAX,
     LOGS_METHOD,
     LOGS_PATH,
     UnservedExports,
 )
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.rpc.audit import Names
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.encodings import ENCODINGS
+from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused, RefusedPeers

@@ -7,9 +7,9 @@ import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
+from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, METHODS, RETRIED_CODES
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.callers import Context
-from millstream_server.runtime.rpc.otlp import LOGS_METHOD, METHODS, RETRIED_CODES
 
 _log = structlog.get_logger()
 _REASONS = {

@@ -16,6 +16,7 @@ from millstream.transport.strangers import Strangers
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.http_endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused
 from millstream_server.runtime.rpc.rows import is_public
@@ -24,7 +25,6 @@ from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.console import Console, authority_of
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
-from millstream_server.runtime.web.otlp_endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, Response, respond_text, respond_whole
 from millstream_server.runtime.web.rpc_translation import RpcTranslation

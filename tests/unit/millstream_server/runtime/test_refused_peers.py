@@ -4,7 +4,7 @@ import grpc
 from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
 
-from millstream_server.runtime.rpc.otlp import LOGS_METHOD
+from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 
 

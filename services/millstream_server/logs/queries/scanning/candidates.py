@@ -9,7 +9,7 @@ from functools import cached_property
 
 from millstream.record import BatchHeader, Columns
 from millstream.v1.record_pb2 import HeaderColumns, Records
-from millstream_server.broker.otlp.wire import delimited_tag, fields
+from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.payloads import columns_of, times_of

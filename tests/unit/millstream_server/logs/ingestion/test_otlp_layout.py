@@ -9,7 +9,7 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
-from millstream_server.broker.otlp.layout import Layout
+from millstream_server.logs.ingestion.otlp.layout import Layout
 
 
 def field(number, value):

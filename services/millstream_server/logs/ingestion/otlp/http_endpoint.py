@@ -12,17 +12,26 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, unpack_if_small
 from millstream.transport.server_call import FindHandler
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.http_responses import (
+    as_json,
+    http_status_of,
+    retry_fields,
+)
+from millstream_server.logs.ingestion.otlp.services import (
+    EXPORT_BYTES_MAX,
+    LOGS_METHOD,
+    LOGS_PATH,
+    METHODS,
+)
 from millstream_server.runtime.rpc.encodings import ENCODINGS
-from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LOGS_PATH, METHODS
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
-from millstream_server.runtime.web.otlp_responses import as_json, http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
 
 if TYPE_CHECKING:
-    from millstream_server.runtime.web.otlp_json.export import JsonExport
+    from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
 
 _PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
@@ -155,7 +164,7 @@ class _Export:
         if not self._reply.is_json:
             return body
         # A node without the broker role does not load OpenTelemetry's messages at its start.
-        from millstream_server.runtime.web.otlp_json.export import JsonExport
+        from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
 
         abandoned = threading.Event()
         convert = partial(JsonExport, is_abandoned=abandoned.is_set)

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError, Message
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 
 from millstream.record.wire import encode_varint
-from millstream_server.broker.otlp.wire import delimited_tag, fields
+from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 TOO_DEEP = "[nested too deeply]"
 # Protobuf's parser allows 100 levels of messages. A map takes three of them, and a list two.

@@ -14,8 +14,8 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.otlp.log_records import line_of
-from millstream_server.broker.otlp.repair import TOO_DEEP, decode
+from millstream_server.logs.ingestion.otlp.log_records import line_of
+from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
 TOPIC = "otlp-logs"

@@ -24,18 +24,18 @@ from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.otlp.delivery import Delivery, unavailable
-from millstream_server.broker.otlp.layout import Layout, Scope
-from millstream_server.broker.otlp.log_records import fields_of, headers_and_origin, line_of
-from millstream_server.broker.otlp.repair import TOO_DEEP, decode
-from millstream_server.broker.otlp.templates import key_of, topic_of
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.produce.validation import check_record_size
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.logs.ingestion.otlp.layout import Layout, Scope
+from millstream_server.logs.ingestion.otlp.log_records import fields_of, headers_and_origin, line_of
+from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
+from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD
+from millstream_server.logs.ingestion.templates import key_of, topic_of
+from millstream_server.logs.ingestion.writer import Delivery, unavailable
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.otlp import LOGS_METHOD
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused
 from millstream_server.runtime.system.interfaces import Clock
 

@@ -8,8 +8,8 @@ from itertools import cycle
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.otlp.wire import delimited_tag, fields
-from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.otlp.services import EXPORT_RECORDS_MAX
+from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 # Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 1_000_000_000

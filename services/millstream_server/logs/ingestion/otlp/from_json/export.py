@@ -13,9 +13,13 @@ from typing import Any
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
-from millstream_server.runtime.web.otlp_json.spans import JsonCursor
-from millstream_server.runtime.web.otlp_json.to_wire import UnknownField, delimited, message_bytes
+from millstream_server.logs.ingestion.otlp.from_json.cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.from_json.to_wire import (
+    UnknownField,
+    delimited,
+    message_bytes,
+)
+from millstream_server.logs.ingestion.otlp.services import EXPORT_RECORDS_MAX
 
 # The limit of one record, resource or scope, which is parsed in one step.
 PARSED_BYTES_MAX = 4 * 1024 * 1024
