@@ -129,7 +129,7 @@ reference: setup ## Generate the reference pages in docs/ from the code
 	@$(BIN)/python -m tools.generators.reference
 
 .PHONY: picture
-picture: setup ## Record docs/search.svg, the README's picture of a terminal
+picture: setup ## Record docs/images/search.svg, the README's picture of a terminal
 	@$(BIN)/python -m tools.generators.picture
 
 .PHONY: screenshots

@@ -99,7 +99,7 @@ def check_image_names() -> None:
     """The manifests must run the image that the documented commands build."""
     (image,) = yaml.safe_load((BASE / "kustomization.yaml").read_text())["images"]
     check_image("kustomization.yaml", f"{image['newName']}:{image['newTag']}")
-    for path in (DEPLOY / "Dockerfile", ROOT / "README.md", *(ROOT / "docs").glob("*.md")):
+    for path in (DEPLOY / "Dockerfile", ROOT / "README.md", *(ROOT / "docs").rglob("*.md")):
         text = path.read_text().replace("\\\n", "")
         for name in re.findall(r"docker (?:build|run) .*?(?<= )(?<!--name )(millstream\S*)", text):
             check_image(path.name, name)

@@ -18,7 +18,7 @@ from rich.text import Text
 
 from millstream_server.local_cluster import ReservedPorts
 
-PICTURE = Path(__file__).resolve().parents[2] / "docs" / "search.svg"
+PICTURE = Path(__file__).resolve().parents[2] / "docs" / "images" / "search.svg"
 SEARCHES = (
     "search 'logs.*' --since 30m 'level>=error' --count-by service --every 5m",
     "search 'logs.*' request_id=7f3a",

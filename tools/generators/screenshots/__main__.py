@@ -15,7 +15,7 @@ from tools.browser import chromium
 from tools.figures import progress
 from tools.generators.screenshots.scene import Scene, running_scene
 
-_DOCS = Path(__file__).resolve().parents[3] / "docs" / "screenshots"
+_DOCS = Path(__file__).resolve().parents[3] / "docs" / "images"
 # The charts of traffic and lag need some history.
 _WARM_UP_S = 60
 _SETTLE_MS = 700
