@@ -14,8 +14,8 @@ from millstream import Admin, NewTopic
 from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import metadata_service_pb2_grpc as pb_grpc
 from millstream_raft.directory_errors import DirectoryDamaged
-from millstream_raft.journal_format import decode_file
-from millstream_raft.vote import decode_vote
+from millstream_raft.storage.journal_format import decode_file
+from millstream_raft.storage.vote import decode_vote
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready

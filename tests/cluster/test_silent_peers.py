@@ -14,7 +14,7 @@ import pytest
 from millstream._client.config import ClientConfig
 from millstream._client.connection import channel_options
 from millstream.transport import Channel
-from millstream_raft.transport import CHANNEL_OPTIONS
+from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_server.runtime.network.channels import OPTIONS
 from tests.cluster.machines.network import run_story
 

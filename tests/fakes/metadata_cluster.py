@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 import grpc
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_raft.consensus import StateMachine
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
-from millstream_server.cluster.metadata_servicer import MetadataServicer
-from millstream_server.cluster.view import ClusterView
+from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity

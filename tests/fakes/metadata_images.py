@@ -1,6 +1,6 @@
 """Images for tests. Like real images, they are built by applying commands."""
 
-from millstream_metadata.commands import Applied, apply_entry, encode_entry
+from millstream_metadata.commands.apply import Applied, apply_entry, encode_entry
 from millstream_metadata.image import EMPTY_IMAGE, Image
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import metadata_command_pb2 as pb

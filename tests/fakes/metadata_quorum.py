@@ -6,12 +6,12 @@ from pathlib import Path
 import grpc
 from prometheus_client import CollectorRegistry
 
-from millstream_raft.directory import format_node, format_non_voting
-from millstream_raft.disk_recovery import RecoveryPoint
+from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.raft_config import RaftConfig
+from millstream_raft.storage.directory import format_node, format_non_voting
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodeRegistration
-from millstream_server.cluster.view import ClusterView
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.rpc.grpc_server import make_server

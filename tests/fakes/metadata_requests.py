@@ -1,8 +1,8 @@
 """Requests executed on an image as the active controller does: decided, then applied."""
 
-from millstream_metadata.commands import apply_entry, encode_entry
-from millstream_metadata.decide import decide
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.commands.apply import apply_entry, encode_entry
+from millstream_metadata.decisions.decide import decide
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image
 from millstream_protocol.v1 import controller_service_pb2 as pb
 

@@ -2,7 +2,7 @@
 
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image, PartitionState
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images

@@ -12,17 +12,17 @@ from typing import Any
 
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_storage_pb2 as storage
-from millstream_raft.directory import format_node, read_identity
-from millstream_raft.group_commit import decode_batch
-from millstream_raft.journal import FILE_NAME, Journal
-from millstream_raft.journal_format import decode_file
-from millstream_raft.pysyncobj_core import RaftCore
-from millstream_raft.raft_codec import decode, encode
+from millstream_raft.adapter.core import RaftCore
+from millstream_raft.network.raft_codec import decode, encode
+from millstream_raft.node.group_commit import decode_batch
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import Envelope, LogEntry
 from millstream_raft.rules import ALL_RULES, Rule
-from millstream_raft.snapshot_file import SnapshotFile
-from millstream_raft.vote import VoteFile
+from millstream_raft.storage.directory import format_node, read_identity
+from millstream_raft.storage.journal import FILE_NAME, Journal
+from millstream_raft.storage.journal_format import decode_file
+from millstream_raft.storage.snapshot_file import SnapshotFile
+from millstream_raft.storage.vote import VoteFile
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_views import View, Witness
 

@@ -9,11 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 
-from millstream_raft.directory import format_node, format_non_voting, is_formatted
 from millstream_raft.directory_errors import RaftDirectoryError
-from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
-from millstream_raft.new_member import CannotJoin, joining_point
+from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
+from millstream_raft.joining.new_member import CannotJoin, joining_point
 from millstream_raft.raft_messages import Envelope, RequestVote, VoteGranted
+from millstream_raft.storage.directory import format_node, format_non_voting, is_formatted
 from tests.fakes.crash_files import Crash
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode, NodeStopped
 from tests.fakes.raft_membership import add, move, promote, remove, report_from

@@ -8,9 +8,14 @@ once cannot be repaired.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from millstream_raft.directory import format_non_voting
-from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint, VoterReport
+from millstream_raft.joining.disk_recovery import (
+    LostDisk,
+    NotRecoverable,
+    RecoveryPoint,
+    VoterReport,
+)
 from millstream_raft.raft_messages import LogEntry
+from millstream_raft.storage.directory import format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_schedule import Schedule, play_out
 from tests.fakes.raft_views import View

@@ -5,9 +5,9 @@ have a log. Disks are also lost, and a voter that lost its disk first tries to j
 from collections.abc import Callable
 from typing import Any
 
-from millstream_raft.directory import format_late_voter, format_node
-from millstream_raft.disk_recovery import NotRecoverable
-from millstream_raft.late_voter import KnownVoter, admission
+from millstream_raft.joining.disk_recovery import NotRecoverable
+from millstream_raft.joining.late_voter import KnownVoter, admission
+from millstream_raft.storage.directory import format_late_voter, format_node
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_disk_loss import DiskLossSchedule, report_of
 from tests.fakes.raft_schedule import play_out

@@ -5,10 +5,10 @@ from string import ascii_lowercase
 from typing import Any
 
 from millstream_raft.consensus import NotProposed
-from millstream_raft.directory import format_node, format_non_voting
-from millstream_raft.disk_recovery import RecoveryPoint, VoterReport
+from millstream_raft.joining.disk_recovery import RecoveryPoint, VoterReport
 from millstream_raft.membership import changes
 from millstream_raft.membership.members import Membership
+from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode
 

@@ -7,12 +7,12 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from millstream_raft import directory
-from millstream_raft.membership_history import MembershipHistory
-from millstream_raft.pysyncobj_core import RaftCore
-from millstream_raft.pysyncobj_members import PySyncObjMembers
-from millstream_raft.pysyncobj_patches import VoterNode
-from millstream_raft.vote import Promises, VoteFile
+from millstream_raft.adapter.core import RaftCore
+from millstream_raft.adapter.members import PySyncObjMembers
+from millstream_raft.adapter.patches import VoterNode
+from millstream_raft.protocol.membership_history import MembershipHistory
+from millstream_raft.storage import directory
+from millstream_raft.storage.vote import Promises, VoteFile
 from tests.fakes.raft_cluster import stop_node
 
 Planted = AbstractContextManager[Any]

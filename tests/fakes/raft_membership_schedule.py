@@ -11,9 +11,9 @@ from functools import partial
 from itertools import combinations, permutations
 from typing import Any
 
-from millstream_raft.directory import format_non_voting
-from millstream_raft.disk_recovery import NotRecoverable
-from millstream_raft.new_member import CannotJoin, joining_point
+from millstream_raft.joining.disk_recovery import NotRecoverable
+from millstream_raft.joining.new_member import CannotJoin, joining_point
+from millstream_raft.storage.directory import format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import LayeredNode
 from tests.fakes.raft_layer_schedule import LayerSchedule

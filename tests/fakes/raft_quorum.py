@@ -9,11 +9,11 @@ import grpc
 from msgspec.structs import replace
 
 from millstream.transport import Channel
-from millstream_raft.directory import format_node
 from millstream_raft.interfaces import FailStop
-from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
+from millstream_raft.network.transport import CHANNEL_OPTIONS
+from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.transport import CHANNEL_OPTIONS
+from millstream_raft.storage.directory import format_node
 from millstream_server.metadata.servicer import RAFT_SERVICE
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles

@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from millstream_raft.pysyncobj_messages import from_pysyncobj
-from millstream_raft.pysyncobj_patches import VoterNode, enter_environment, syncobj
+from millstream_raft.adapter.messages import from_pysyncobj
+from millstream_raft.adapter.patches import VoterNode, enter_environment, syncobj
 from millstream_raft.raft_messages import AppendEntries, Envelope, LogEntry, Message, TermNotice
 from tests.fakes.raft_cluster import NEVER_MS, Cluster
 from tests.fakes.raft_schedule import Schedule

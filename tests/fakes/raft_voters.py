@@ -3,12 +3,9 @@
 import asyncio
 from random import Random
 
-from millstream_raft.directory import format_node
-from millstream_raft.group_commit import Proposal, ProposalQueue
-from millstream_raft.journal import Journal
-from millstream_raft.pysyncobj_core import RaftCore
-from millstream_raft.raft_config import RaftConfig
-from millstream_raft.raft_driver import (
+from millstream_raft.adapter.core import RaftCore
+from millstream_raft.node.group_commit import Proposal, ProposalQueue
+from millstream_raft.node.raft_driver import (
     Answered,
     MessageArrived,
     PeerConnected,
@@ -16,8 +13,11 @@ from millstream_raft.raft_driver import (
     Replica,
     Sent,
 )
-from millstream_raft.snapshot_file import SnapshotFile
-from millstream_raft.vote import VoteFile
+from millstream_raft.raft_config import RaftConfig
+from millstream_raft.storage.directory import format_node
+from millstream_raft.storage.journal import Journal
+from millstream_raft.storage.snapshot_file import SnapshotFile
+from millstream_raft.storage.vote import VoteFile
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import SteppedClock, stop_node
 

@@ -10,10 +10,10 @@ import contextlib
 import random
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.decide import decide
-from millstream_metadata.decide_nodes import decide_registration
-from millstream_metadata.decide_reassignments import decommissioning
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decide import decide
+from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.decisions.nodes import decide_registration
+from millstream_metadata.decisions.reassignments import decommissioning
 from millstream_metadata.delta import RECOVERED, Delta
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
 from millstream_protocol.errors import ServiceError

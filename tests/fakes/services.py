@@ -18,8 +18,8 @@ from millstream_server.broker.servicer import (
     SEARCH_SERVICE,
 )
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE
-from millstream_server.cluster.group_front import GROUP_SERVICE
-from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
+from millstream_server.cluster.groups.group_front import GROUP_SERVICE
+from millstream_server.cluster.serving.metadata_servicer import METADATA_SERVICE
 from millstream_server.cluster.transactions.servicer import TRANSACTION_SERVICE
 from millstream_server.coordinator.serving.transaction_commits import PENDING_OFFSETS_SERVICE
 from millstream_server.coordinator.transactions.calls import TRANSACTION_COORDINATOR_SERVICE

@@ -19,7 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 import millstream
 from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer
 from millstream._client.config import CLIENTS, SYNONYMS, ClientConfig, dotted
-from millstream_metadata.topic_config import TOPIC_CONFIG_KEYS
+from millstream_metadata.topics.topic_config import TOPIC_CONFIG_KEYS
 from millstream_server.cli import help as command_help
 from millstream_server.cli.invocation.invocation import CONNECTION_SECTION, GENERAL_SECTION
 from millstream_server.cli.main import PROGRAM, app

@@ -2,7 +2,7 @@
 
 from msgspec import Struct, field
 
-from millstream_metadata import topic_config
+from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import ServiceError
 
 

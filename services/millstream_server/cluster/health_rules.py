@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from itertools import islice
 from typing import NamedTuple
 
-from millstream_metadata.redundancy import Layout
+from millstream_metadata.partitions.redundancy import Layout
 from millstream_server.runtime.text.time_formats import format_duration
 
 # The roles whose nodes register, and are fenced when they stop.

@@ -4,7 +4,7 @@ import asyncio
 import uuid
 from collections.abc import Mapping, Sequence
 
-from millstream_raft.directory import PeerLog
+from millstream_raft.storage.directory import PeerLog
 from millstream_server.local_cluster.plan import ClusterPlan
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import load_config

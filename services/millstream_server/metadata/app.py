@@ -8,15 +8,15 @@ from typing import Protocol, runtime_checkable
 
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.decide_version import VersionLimit, own_report, version_limits
+from millstream_metadata.commands.state_machine import MetadataStateMachine
+from millstream_metadata.decisions.version import VersionLimit, own_report, version_limits
 from millstream_metadata.delta import Delta
-from millstream_metadata.state_machine import MetadataStateMachine
 from millstream_raft.consensus import Consensus, StateMachine
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
-from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
+from millstream_raft.network.transport import CHANNEL_OPTIONS, RaftServicer
+from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.transport import CHANNEL_OPTIONS, RaftServicer
 from millstream_server.metadata.candidates import inspector
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller

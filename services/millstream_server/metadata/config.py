@@ -2,8 +2,8 @@
 
 from msgspec import Struct, field
 
-from millstream_metadata import topic_config
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import ServiceError
 
 

@@ -13,10 +13,10 @@ from typing import Any
 
 import structlog
 
-from millstream_metadata.commands import encode_entry
-from millstream_metadata.decide import decide
-from millstream_metadata.decide_version import VersionLimit, check_proposable
-from millstream_metadata.decision import Decision
+from millstream_metadata.commands.apply import encode_entry
+from millstream_metadata.decisions.decide import decide
+from millstream_metadata.decisions.decision import Decision
+from millstream_metadata.decisions.version import VersionLimit, check_proposable
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError

@@ -6,7 +6,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream_metadata.decide_version import VersionLimit
+from millstream_metadata.decisions.version import VersionLimit
 from millstream_metadata.delta import ELECTION_KINDS
 from millstream_metadata.image import Image
 from millstream_raft.consensus import ConsensusStatus

@@ -12,7 +12,7 @@ from typing import Any
 
 import structlog
 
-from millstream_metadata.decide_nodes import (
+from millstream_metadata.decisions.nodes import (
     decide_heartbeat,
     decide_listeners,
     decide_registration,

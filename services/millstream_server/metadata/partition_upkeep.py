@@ -11,8 +11,8 @@ from functools import partial
 
 import structlog
 
-from millstream_metadata.decide_elections import balancing, relieving
-from millstream_metadata.decide_reassignments import Commands, decommissioning
+from millstream_metadata.decisions.elections import balancing, relieving
+from millstream_metadata.decisions.reassignments import Commands, decommissioning
 from millstream_metadata.delta import UNCLEAN, Delta
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError

@@ -6,7 +6,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from millstream_metadata.image import EMPTY_IMAGE, Image
-from millstream_metadata.redundancy import Layout
+from millstream_metadata.partitions.redundancy import Layout
 
 _GAUGES = (
     (

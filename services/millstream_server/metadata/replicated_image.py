@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import structlog
 
+from millstream_metadata.commands.state_machine import MetadataStateMachine
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import EMPTY_IMAGE, Image
-from millstream_metadata.state_machine import MetadataStateMachine
 from millstream_server.metadata.image_watchers import ImageWatchers
 
 _log = structlog.get_logger()

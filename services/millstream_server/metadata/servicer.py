@@ -12,8 +12,8 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import raft_pb2
 from millstream_raft.consensus import Consensus
 from millstream_raft.membership.members import membership_message
-from millstream_raft.transport import RaftServicer
-from millstream_server.cluster.public_messages import hydrate_reply
+from millstream_raft.network.transport import RaftServicer
+from millstream_server.cluster.serving.public_messages import hydrate_reply
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream

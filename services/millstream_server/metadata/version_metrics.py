@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Sequence
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream_metadata.decide_version import VersionLimit
+from millstream_metadata.decisions.version import VersionLimit
 from millstream_metadata.image import Image
 
 

@@ -5,7 +5,7 @@ import contextlib
 
 import structlog
 
-from millstream_metadata.decide_version import VersionLimit, decide_raise
+from millstream_metadata.decisions.version import VersionLimit, decide_raise
 from millstream_metadata.delta import Delta
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError

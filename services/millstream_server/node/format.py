@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from millstream_raft.directory import PeerLog, format_late_voter, format_node, is_formatted
 from millstream_raft.directory_errors import PeerHasLog, RaftDirectoryError
+from millstream_raft.storage.directory import PeerLog, format_late_voter, format_node, is_formatted
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.joining import Admission, ask_for_admission

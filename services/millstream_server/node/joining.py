@@ -11,8 +11,8 @@ import grpc
 
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
-from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
-from millstream_raft.late_voter import KnownVoter, admission
+from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
+from millstream_raft.joining.late_voter import KnownVoter, admission
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_of

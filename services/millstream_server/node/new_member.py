@@ -7,9 +7,9 @@ which the node starts.
 
 import asyncio
 
-from millstream_raft.directory import format_non_voting, is_formatted
-from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
-from millstream_raft.new_member import CannotJoin, joining_point
+from millstream_raft.joining.disk_recovery import NotRecoverable, RecoveryPoint
+from millstream_raft.joining.new_member import CannotJoin, joining_point
+from millstream_raft.storage.directory import format_non_voting, is_formatted
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting

@@ -24,10 +24,10 @@ from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
 from millstream_server.cluster.fencing import disconnect_when_fenced
-from millstream_server.cluster.listener_warnings import ListenerWarnings
 from millstream_server.cluster.metadata_plane import NodeRegistration
-from millstream_server.cluster.metadata_servicer import MetadataServicer
-from millstream_server.cluster.view import ClusterView
+from millstream_server.cluster.serving.listener_warnings import ListenerWarnings
+from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.node import secret_files, settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
@@ -55,7 +55,7 @@ from millstream_server.storage.model.errors import StorageError
 
 if TYPE_CHECKING:
     from millstream_server.broker.app import BrokerApp
-    from millstream_server.cluster.group_front import GroupFront
+    from millstream_server.cluster.groups.group_front import GroupFront
     from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
     from millstream_server.cluster.transactions.hanging import HangingTransactions
     from millstream_server.cluster.transactions.servicer import TransactionServicer
@@ -408,7 +408,7 @@ class Node:
             )
 
         if self._broker is not None or self._coordinator is not None:
-            from millstream_server.cluster.group_front import GroupFront
+            from millstream_server.cluster.groups.group_front import GroupFront
             from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
             from millstream_server.cluster.transactions.hanging import HangingTransactions
             from millstream_server.cluster.transactions.servicer import TransactionServicer

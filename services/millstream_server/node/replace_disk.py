@@ -7,8 +7,8 @@ nothing depends on the lost disk. ``millstream_raft/disk_recovery.py`` explains 
 
 import asyncio
 
-from millstream_raft.directory import format_non_voting, is_formatted
-from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
+from millstream_raft.joining.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint
+from millstream_raft.storage.directory import format_non_voting, is_formatted
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, locked_for_formatting

@@ -1,6 +1,6 @@
 """Converts the node's configuration to the settings of each service. This module does no I/O."""
 
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.default_retention import (
     LOG_RETENTION_BYTES,
     LOG_RETENTION_MS,

@@ -7,7 +7,7 @@ import grpc
 
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
-from millstream_raft.disk_recovery import VoterReport
+from millstream_raft.joining.disk_recovery import VoterReport
 from millstream_raft.membership.members import membership_from
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError

@@ -10,8 +10,8 @@ import os.path
 import msgspec
 import structlog
 
-from millstream_raft.checked_file import replace_file
 from millstream_raft.membership.members import Membership
+from millstream_raft.storage.checked_file import replace_file
 from millstream_server.runtime.network.addresses import split_address
 from millstream_server.runtime.system.interfaces import Files
 

@@ -16,7 +16,7 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import channel_options
 from millstream.transport import Channel
 from millstream.transport.frames import INITIAL_WINDOW_SIZE, settings_frame, window_update
-from millstream_raft.transport import CHANNEL_OPTIONS
+from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_server.runtime.network.channels import OPTIONS
 from tests.cluster.machines.network import Machines
 from tests.cluster.manual import Example

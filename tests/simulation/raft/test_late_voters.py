@@ -2,8 +2,8 @@
 
 import pytest
 
-from millstream_raft.directory import format_late_voter
-from millstream_raft.disk_recovery import RecoveryPoint
+from millstream_raft.joining.disk_recovery import RecoveryPoint
+from millstream_raft.storage.directory import format_late_voter
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode
 from tests.fakes.raft_late_voters import play_with_late_voters

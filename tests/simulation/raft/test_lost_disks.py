@@ -2,9 +2,9 @@
 
 import pytest
 
-from millstream_raft.directory import format_node, format_non_voting
 from millstream_raft.directory_errors import DirectoryDamaged
-from millstream_raft.disk_recovery import RecoveryPoint
+from millstream_raft.joining.disk_recovery import RecoveryPoint
+from millstream_raft.storage.directory import format_node, format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped
 from tests.fakes.raft_disk_loss import play_with_lost_disks

@@ -6,11 +6,11 @@ from functools import partial
 import pytest
 
 from millstream_raft.consensus import NotProposed
-from millstream_raft.directory import format_non_voting
-from millstream_raft.disk_recovery import NotRecoverable
+from millstream_raft.joining.disk_recovery import NotRecoverable
+from millstream_raft.joining.new_member import joining_point
 from millstream_raft.membership.members import Membership
-from millstream_raft.new_member import joining_point
 from millstream_raft.rules import Rule
+from millstream_raft.storage.directory import format_non_voting
 from tests.fakes.crash_files import CrashFiles
 from tests.fakes.raft_cluster import SCENARIO_RULES, Cluster, LayeredNode
 from tests.fakes.raft_membership import add, member_node, promote, remove, report_from

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from millstream_raft.pysyncobj_patches import VoterNode, syncobj
+from millstream_raft.adapter.patches import VoterNode, syncobj
 from tests.fakes.raft_cluster import Cluster
 from tests.fakes.raft_stock import StockFileNode
 from tests.simulation.raft.test_membership_scenarios import connect_only, elect

@@ -4,10 +4,10 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry
 
-from millstream_server.cluster.group_front import GroupFront
+from millstream_server.cluster.groups.group_front import GroupFront
 from millstream_server.cluster.metadata_plane import NodeRegistration
-from millstream_server.cluster.metadata_servicer import MetadataServicer
-from millstream_server.cluster.view import ClusterView
+from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.runtime.rpc.table import CallTable
 from tests.simulation.world.nodes import Machine

@@ -7,8 +7,8 @@ production code decides to issue them.
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from millstream_metadata.commands.state_machine import MetadataStateMachine
 from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
-from millstream_metadata.state_machine import MetadataStateMachine
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 _Found = tuple[str, str]

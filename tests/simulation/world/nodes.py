@@ -14,20 +14,20 @@ import grpc
 from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fencing import disconnect_when_fenced
-from millstream_server.cluster.metadata_servicer import MetadataServicer
+from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.cluster.transactions.coordinators import (
     LocalTransactions,
     TransactionCoordinators,
 )
 from millstream_server.cluster.transactions.hanging import HangingTransactions
 from millstream_server.cluster.transactions.servicer import TransactionServicer
-from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.config import ShardConfig

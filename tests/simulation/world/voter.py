@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from millstream_metadata.decide_version import own_report
+from millstream_metadata.decisions.version import own_report
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.consensus import (
     ENTRY_BYTES_MAX,

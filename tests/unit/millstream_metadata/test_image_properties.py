@@ -7,7 +7,7 @@ from google.protobuf.message import Message
 from hypothesis import given, settings
 
 from millstream.v1.security_service_pb2 import Acl
-from millstream_metadata.commands import apply_entry, encode_entry
+from millstream_metadata.commands.apply import apply_entry, encode_entry
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image, PartitionState
 from millstream_metadata.image_codec import decode_image, encode_image

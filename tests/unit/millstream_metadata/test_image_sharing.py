@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_metadata.elections import without_replica
+from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.image import PartitionState, shape_of
-from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.image_codec import encode_partition, seal_partitions
+from millstream_metadata.partitions.elections import without_replica
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from millstream_metadata.decide_nodes import Commands, decide_registration
-from millstream_metadata.decide_version import (
+from millstream_metadata.decisions.nodes import Commands, decide_registration
+from millstream_metadata.decisions.version import (
     VersionLimit,
     check_proposable,
     decide_raise,

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any
 
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.followed_image import FollowedImage
-from millstream_server.cluster.image_follower import ImageFollower
-from millstream_server.cluster.metadata_channels import MetadataChannels
+from millstream_server.cluster.session.followed_image import FollowedImage
+from millstream_server.cluster.session.image_follower import ImageFollower
+from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging

@@ -13,12 +13,12 @@ from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
 
-from millstream_raft.journal import Journal
+from millstream_raft.adapter.core import RaftCore
 from millstream_raft.membership import changes
-from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
-from millstream_raft.pysyncobj_core import RaftCore
+from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_messages import LogEntry
-from millstream_raft.snapshot_file import Snapshot
+from millstream_raft.storage.journal import Journal
+from millstream_raft.storage.snapshot_file import Snapshot
 from millstream_server.cli.main import main
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command

@@ -13,7 +13,7 @@ import grpc
 
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
-from millstream_raft.vote import decode_vote
+from millstream_raft.storage.vote import decode_vote
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.readiness import is_ready
 from tools.campaigns.raft.quorum_faults import POLL_S, READY_TIMEOUT_S, Quorum

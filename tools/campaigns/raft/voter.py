@@ -17,13 +17,13 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.decide_nodes import fence
+from millstream_metadata.decisions.nodes import fence
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_raft.consensus import StateMachine
-from millstream_raft.directory import format_node, is_formatted
-from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
-from millstream_raft.raft_driver import Event, Outcome, RaftDriver
+from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
+from millstream_raft.node.raft_driver import Event, Outcome, RaftDriver
+from millstream_raft.storage.directory import format_node, is_formatted
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from millstream_metadata.image import Image, PartitionState
-from millstream_metadata.redundancy import enclosing
+from millstream_metadata.partitions.redundancy import enclosing
 
 
 def nearest_replica(

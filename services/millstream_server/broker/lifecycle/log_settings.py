@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState, TopicState
-from millstream_metadata.topic_config import TopicSettings
+from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_server.storage.model.config import BATCH_BYTES_MAX, FlushMode, LogConfig
 from millstream_server.storage.model.retention import excess_bytes_max
 

@@ -21,7 +21,7 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
-from millstream_metadata.topic_config import TopicSettings, settings
+from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import log_config

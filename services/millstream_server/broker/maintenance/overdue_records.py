@@ -7,7 +7,7 @@ Releases before 0.4.0 did not store the setting, so the logs are the only eviden
 from collections.abc import Iterable
 
 from millstream_metadata.default_retention import LOG_RETENTION_MS
-from millstream_metadata.topic_config import settings
+from millstream_metadata.topics.topic_config import settings
 from millstream_server.broker.replicas.expired_records import measure_expired
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.storage.log.log import Log

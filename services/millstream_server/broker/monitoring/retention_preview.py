@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from millstream.v1 import monitoring_service_pb2 as pb
-from millstream_metadata import topic_config
 from millstream_metadata.default_retention import as_topic_configs
 from millstream_metadata.image import Image
+from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.cluster.topic_lookup import topic_by_name

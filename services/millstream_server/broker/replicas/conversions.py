@@ -20,7 +20,7 @@ from millstream.record import (
     verify_batch,
 )
 from millstream.record.batch import Frame
-from millstream_metadata.topic_config import TopicSettings
+from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.runs import has_append_time, raise_corruption
 from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from millstream_metadata.topic_config import TimestampBounds
+from millstream_metadata.topics.topic_config import TimestampBounds
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.model.appends import IncomingBatch

@@ -12,7 +12,7 @@ import structlog
 
 from millstream.record import parse_header
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_metadata.topic_config import TopicSettings
+from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Outcome
 from millstream_server.broker.replicas.context import BrokerContext

@@ -16,7 +16,7 @@ from millstream.record.batch import (
     frame_prefix,
 )
 from millstream.record.wire import decode_varint
-from millstream_metadata.topic_config import TopicSettings
+from millstream_metadata.topics.topic_config import TopicSettings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED

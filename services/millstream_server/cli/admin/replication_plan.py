@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from millstream_metadata.redundancy import automatic_factor
+from millstream_metadata.partitions.redundancy import automatic_factor
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.records.positions import PartitionId
 from millstream_server.cluster.health_rules import nodes_are
@@ -76,7 +76,7 @@ def plan_replication(
     """Plan the reassignments. ``partitions`` has the replicas after the ``reassignments`` in
     progress, which the plan extends. Raises CommandError if there are too few brokers."""
     # Imported here, because it loads Protobuf, which the help of the command does not need.
-    from millstream_metadata.placement import raise_replication
+    from millstream_metadata.partitions.placement import raise_replication
 
     racks = {broker["nodeId"]: broker["rack"] for broker in brokers}
     takers = {broker["nodeId"] for broker in brokers if not broker["decommissioning"]}

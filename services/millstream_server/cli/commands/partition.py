@@ -201,7 +201,7 @@ def _partition_ids(admin: Any, texts: Sequence[str]) -> list[PartitionId]:
 
 def _balanced(admin: Any, texts: Sequence[str]) -> dict[PartitionId, tuple[int, ...]]:
     """Return the reassignments that spread the replicas evenly over the racks and brokers."""
-    from millstream_metadata.placement import even_out
+    from millstream_metadata.partitions.placement import even_out
 
     partitions = gateway.target_replicas(admin)
     if texts:

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream_metadata.inert_configs import INERT_KEYS
+from millstream_metadata.topics.inert_configs import INERT_KEYS
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.retention_estimates import NOTHING, amount_to_delete
 from millstream_server.cli.invocation.failures import UsageError

@@ -13,12 +13,12 @@ from millstream_protocol.v1.transaction_services_pb2_grpc import TransactionCoor
 from millstream_server.cluster.coordinators import coordinator_of, owner_of, retry_while
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.cluster.transactions.ids import check_transactional_id, unknown_id
 from millstream_server.cluster.transactions.shards import (
     ensure_transaction_shards,
     image_with_shards,
 )
-from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.forwarding import forward
 

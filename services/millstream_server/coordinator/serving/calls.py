@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
-from millstream_server.cluster.group_front import group_page
+from millstream_server.cluster.groups.group_front import group_page
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.offset_requests import Outcomes

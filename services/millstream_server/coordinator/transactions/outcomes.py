@@ -13,9 +13,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_protocol.v1 import transaction_services_pb2 as pb
 from millstream_protocol.v1 import transaction_services_pb2_grpc as pb_grpc
-from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.coordinators import coordinator_of
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.cluster.session.backoff import Backoff
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.coordinator.transactions.records import Partition, Transaction
 from millstream_server.runtime.network.channels import NodeChannels

@@ -16,7 +16,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.watch_streams import out_of_touch
+from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.route import Call
 
 T = TypeVar("T")

@@ -5,12 +5,12 @@ from enum import IntEnum
 
 from msgspec.structs import replace
 
-from millstream_metadata import topic_config
-from millstream_metadata.config_key import ConfigKey
-from millstream_metadata.decide_topics import default_factor
+from millstream_metadata.decisions.topics import default_factor
 from millstream_metadata.image import Image
-from millstream_metadata.inert_configs import INERT_KEYS
-from millstream_metadata.stored_configs import as_set
+from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.config_key import ConfigKey
+from millstream_metadata.topics.inert_configs import INERT_KEYS
+from millstream_metadata.topics.stored_configs import as_set
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsResourceResult as Entry,

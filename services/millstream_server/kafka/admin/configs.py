@@ -6,9 +6,9 @@ from operator import attrgetter
 from typing import Any
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata import topic_config
 from millstream_metadata.image import Image, TopicState
-from millstream_metadata.stored_configs import as_set
+from millstream_metadata.topics import topic_config
+from millstream_metadata.topics.stored_configs import as_set
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig

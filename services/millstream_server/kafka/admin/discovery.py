@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
-from millstream_metadata.topic_name import check_topic_name
+from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
-from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.cluster.topic_lookup import auto_create, find_topic
 from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.decide_elections import ELECTIONS_MAX
+from millstream_metadata.decisions.elections import ELECTIONS_MAX
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode

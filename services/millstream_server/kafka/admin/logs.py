@@ -5,7 +5,7 @@ import asyncio
 from collections.abc import Iterable
 
 from millstream.v1 import broker_service_pb2 as public
-from millstream_metadata import topic_config
+from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.admin import log_dirs

@@ -7,8 +7,8 @@ because the other nodes follow the image and not the log.
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.cluster.listener_addresses import quorum_for
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.serving.listener_addresses import quorum_for
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.network.addresses import split_address

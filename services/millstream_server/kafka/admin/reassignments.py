@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.decide_reassignments import REASSIGNMENTS_MAX
+from millstream_metadata.decisions.reassignments import REASSIGNMENTS_MAX
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode

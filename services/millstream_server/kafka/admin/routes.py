@@ -9,7 +9,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
+from millstream_server.cluster.serving.metadata_servicer import METADATA_SERVICE
 from millstream_server.kafka.admin import denials, elections, quorum
 from millstream_server.kafka.admin.changes import Changes
 from millstream_server.kafka.admin.configs import Configs, configured_resources

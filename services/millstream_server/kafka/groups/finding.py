@@ -13,8 +13,8 @@ from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
-from millstream_server.cluster.listener_addresses import version_problem
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.serving.listener_addresses import version_problem
 from millstream_server.cluster.transactions.shards import ensure_transaction_shards
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,

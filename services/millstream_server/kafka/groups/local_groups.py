@@ -14,8 +14,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.transaction_services_pb2 import JoinTransactionRequest
 from millstream_server.cluster.coordinators import retry_while
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.cluster.topic_lookup import NamedPartitions
-from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission

@@ -4,7 +4,7 @@ from functools import partial
 from typing import Any
 
 from millstream_server.cluster.dead_nodes import DeadNodes
-from millstream_server.cluster.group_front import GROUP_SERVICE
+from millstream_server.cluster.groups.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.groups import (

@@ -12,9 +12,9 @@ from millstream.v1 import transaction_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.cluster.transactions.hanging import HangingTransactions
-from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerPartitionResult,

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from millstream_metadata.topic_name import check_topic_name
+from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import ServiceError
 
 _ATTRIBUTE = re.compile(rb"\{([^{}]+)\}")

@@ -8,7 +8,7 @@ from google.protobuf.message import DecodeError
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import TopicState
-from millstream_metadata.topic_name import NAME_CHARACTERS_MAX
+from millstream_metadata.topics.topic_name import NAME_CHARACTERS_MAX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 

@@ -15,7 +15,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.controller_service_pb2 import AlterSecurity, ExecuteRequest
 from millstream_protocol.v1.metadata_command_pb2 import ChangeSecurity
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.watch_streams import out_of_touch
+from millstream_server.cluster.serving.watch_streams import out_of_touch
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.audit import Audit, Names, clipped, listed
 from millstream_server.runtime.rpc.callers import Caller

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import cast
 
-from millstream_metadata.commands import apply_entry, encode_entry
-from millstream_metadata.decide import decide
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.commands.apply import apply_entry, encode_entry
+from millstream_metadata.decisions.decide import decide
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image, PartitionState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb

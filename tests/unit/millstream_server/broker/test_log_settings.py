@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_metadata.image import PartitionState, TopicState
-from millstream_metadata.topic_config import settings
+from millstream_metadata.topics.topic_config import settings
 from millstream_server.broker.lifecycle.log_settings import log_config
 from millstream_server.storage.model.config import LogConfig
 

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1 import metadata_service_pb2_grpc as public_grpc
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_metadata.image import Image
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.cluster.view import ClusterView
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.metadata_cluster import METADATA_NODE_ID, FakeNode, running_cluster
 

@@ -10,7 +10,7 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1.metadata_service_pb2_grpc import MetadataServiceStub
-from millstream_metadata.decision import ClusterDefaults
+from millstream_metadata.decisions.decision import ClusterDefaults
 from millstream_server.runtime.rpc.callers import Caller, Callers
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from tests.fakes.broker_node import BrokerNode

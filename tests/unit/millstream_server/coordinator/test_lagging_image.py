@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.cluster.group_front import GROUP_SERVICE
+from millstream_server.cluster.groups.group_front import GROUP_SERVICE
 from millstream_server.kafka.groups import offsets
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch

@@ -6,7 +6,7 @@ import pytest
 from prometheus_client import generate_latest
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.commands import encode_entry
+from millstream_metadata.commands.apply import encode_entry
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images

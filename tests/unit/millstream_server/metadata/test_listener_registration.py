@@ -2,8 +2,8 @@
 
 import pytest
 
-from millstream_metadata.decide_nodes import decide_listeners
-from millstream_metadata.decide_version import own_report
+from millstream_metadata.decisions.nodes import decide_listeners
+from millstream_metadata.decisions.version import own_report
 from millstream_metadata.image import NamedListener
 from millstream_metadata.image_codec import decode_image, encode_image, listener_records
 from millstream_metadata.metadata_version import LISTENERS_VERSION

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
-from millstream_metadata.decide_version import VersionLimit
+from millstream_metadata.decisions.version import VersionLimit
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.raft_messages import FIRST_ENTRY

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from millstream_metadata.commands import encode_entry
-from millstream_metadata.decide_version import VersionLimit, own_report
+from millstream_metadata.commands.apply import encode_entry
+from millstream_metadata.decisions.version import VersionLimit, own_report
 from millstream_metadata.image_codec import encode_image
 from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from millstream_raft.directory import PeerLog, read_identity
-from millstream_raft.disk_recovery import RecoveryPoint
-from millstream_raft.vote import Promises, VoteFile
+from millstream_raft.joining.disk_recovery import RecoveryPoint
+from millstream_raft.storage.directory import PeerLog, read_identity
+from millstream_raft.storage.vote import Promises, VoteFile
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity

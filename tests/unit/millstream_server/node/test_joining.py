@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 from msgspec.structs import replace
 
-from millstream_raft.disk_recovery import RecoveryPoint, VoterReport
+from millstream_raft.joining.disk_recovery import RecoveryPoint, VoterReport
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.joining import join_late

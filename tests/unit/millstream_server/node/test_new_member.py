@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
-from millstream_raft.directory import RaftIdentity, read_identity
-from millstream_raft.disk_recovery import VoterReport
+from millstream_raft.joining.disk_recovery import VoterReport
 from millstream_raft.membership.members import Membership
-from millstream_raft.vote import VoteFile
+from millstream_raft.storage.directory import RaftIdentity, read_identity
+from millstream_raft.storage.vote import VoteFile
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, format_folder

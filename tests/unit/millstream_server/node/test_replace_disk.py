@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from millstream_raft.directory import read_identity
-from millstream_raft.disk_recovery import VoterReport
-from millstream_raft.vote import VoteFile
+from millstream_raft.joining.disk_recovery import VoterReport
+from millstream_raft.storage.directory import read_identity
+from millstream_raft.storage.vote import VoteFile
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity

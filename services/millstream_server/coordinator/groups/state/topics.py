@@ -9,7 +9,7 @@ from hashlib import blake2b
 from msgspec import Struct
 
 from millstream_metadata.image import Image
-from millstream_metadata.redundancy import enclosing
+from millstream_metadata.partitions.redundancy import enclosing
 from millstream_server.coordinator.groups.state.records import MemberMetadata
 from millstream_server.coordinator.groups.state.topic_pattern import TopicPattern
 

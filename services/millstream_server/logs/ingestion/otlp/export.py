@@ -22,7 +22,7 @@ from millstream.transport.client_tasks import give_way, time_is_up
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
-from millstream_metadata.topic_config import TopicSettings, settings
+from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.publishing import Publishing

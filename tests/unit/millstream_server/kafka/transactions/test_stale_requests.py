@@ -11,8 +11,8 @@ from millstream.testing import Cluster
 from millstream.v1 import group_coordinator_service_pb2 as group_pb
 from millstream.v1 import transaction_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.session.view import ClusterView
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
-from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.transactions import calls
 from millstream_server.kafka.transactions.local_coordinator import LocalCoordinator
 from tests.fakes.frozen import frozen

@@ -1,0 +1,1 @@
+"""Applies the commands of committed log entries to the image."""

@@ -1,0 +1,1 @@
+"""Validates requests against the image, and turns them into commands."""

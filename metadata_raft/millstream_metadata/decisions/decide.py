@@ -1,0 +1,152 @@
+"""``decide(image, request, ...)`` turns a request into commands.
+
+These functions are pure: random values (a topic id) and the node's configuration (the defaults) are
+arguments. A decision changes nothing. Its commands do, once they are committed. They carry the
+epochs and versions that the decision was based on, so ``apply_entry`` rejects them if these have
+changed.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
+from millstream_metadata.decisions import elections as decide_elections
+from millstream_metadata.decisions import in_sync as decide_in_sync
+from millstream_metadata.decisions import reassignments as decide_reassignments
+from millstream_metadata.decisions import topics as decide_topics
+from millstream_metadata.decisions.decision import ClusterDefaults, Decision
+from millstream_metadata.decisions.nodes import decide_unregistration
+from millstream_metadata.default_retention import setting_records
+from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import RETENTION_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+
+# These limits keep one principal from blocking the others, and all of them from blocking the nodes,
+# which need a session to revoke access.
+SESSIONS_PER_OWNER_MAX = SESSIONS_MAX // 2
+_OWNED_SESSIONS_MAX = SESSIONS_MAX - SESSIONS_MAX // 10
+
+
+def decide(
+    image: Image, request: pb.ExecuteRequest, *, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    """Decide what a request does to an image. ``topic_id`` is a new random id of 16 bytes, used if
+    the request creates a topic. Raises ServiceError."""
+    kind = request.WhichOneof("kind")
+    if kind is None:
+        raise ServiceError(Reason.UNSUPPORTED, "this version does not know this kind of request")
+    body = getattr(request, kind)
+    request_id = request_id_of(request)
+    if request_id is not None:
+        if not request_id.sequence:
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "request_id.sequence is zero; it counts from 1"
+            )
+        known = answered(image, request_id.session_id, request_id.sequence)
+        if known is not None:
+            return Decision(pb.ExecuteResponse.FromString(known))
+    decision = _DECIDE[kind](image, body, topic_id, defaults)
+    if not decision.commands:
+        decision.reply.version = image.version
+        answer = decision.reply.WhichOneof("kind")
+        if answer is not None and answer not in REPLIES_WITHOUT_VERSION:
+            getattr(decision.reply, answer).version = image.version
+        return decision
+    return Decision(decision.reply, decision.commands, request_id)
+
+
+def request_id_of(request: pb.ExecuteRequest) -> Any:
+    """The ``millstream.v1.RequestId`` of a request, None if it has none."""
+    kind = request.WhichOneof("kind")
+    body = getattr(request, kind) if kind is not None else None
+    if body is None or "request_id" not in body.DESCRIPTOR.fields_by_name:
+        return None
+    return body.request_id if body.HasField("request_id") else None
+
+
+def _open_request_session(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    reply = pb.ExecuteResponse()
+    reply.open_request_session.SetInParent()
+    command = command_pb.OpenSession(owner=getattr(body, "owner", ""))
+    if command.owner:
+        owned = sum(one.owner == command.owner for one in image.sessions.values())
+        if owned >= SESSIONS_PER_OWNER_MAX or len(image.sessions) >= _OWNED_SESSIONS_MAX:
+            raise ServiceError(
+                Reason.THROTTLED,
+                f"too many request sessions are open, and {command.owner} has {owned} of them",
+            )
+    return Decision(reply, (command_pb.MetadataCommand(open_session=command),))
+
+
+def _allocate_producer_id(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    if body.transactional_id:
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            "transactional_id: must be empty; for transactions, call InitTransactions",
+        )
+    reply = pb.ExecuteResponse()
+    reply.allocate_producer_id.producer_epoch = 0
+    reply.allocate_producer_id.SetInParent()
+    return Decision(
+        reply, (command_pb.MetadataCommand(take_producer_id=command_pb.TakeProducerId()),)
+    )
+
+
+def _unregister_node(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    reply = pb.ExecuteResponse()
+    reply.unregister_node.SetInParent()
+    return Decision(reply, decide_unregistration(image, body.node_id))
+
+
+def _alter_security(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    command = command_pb.MetadataCommand(change_security=body.change)
+    return Decision(pb.ExecuteResponse(), (command,))
+
+
+def _confirm_retention(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    if not body.settings:
+        raise ServiceError(Reason.INVALID_REQUEST, "settings: this field is required")
+    # Below this version, the feature gate rejects the command and names the nodes at fault.
+    is_stored = image.metadata_version >= RETENTION_VERSION
+    if is_stored and image.retention.confirmed(body.settings) == image.retention:
+        return Decision(pb.ExecuteResponse())
+    command = command_pb.ConfirmRetention(settings=setting_records(body.settings))
+    return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(confirm_retention=command),))
+
+
+_DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] = {
+    "open_request_session": _open_request_session,
+    "open_owned_session": _open_request_session,
+    "create_topic": decide_topics.create_topic,
+    "delete_topic": decide_topics.delete_topic,
+    "create_partitions": decide_topics.create_partitions,
+    "create_assigned_topic": decide_topics.create_assigned_topic,
+    "create_assigned_partitions": decide_topics.create_assigned_partitions,
+    "alter_configs": decide_topics.alter_configs,
+    "allocate_producer_id": _allocate_producer_id,
+    "ensure_offsets_topic": decide_topics.ensure_offsets_topic,
+    "ensure_transactions_topic": decide_topics.ensure_transactions_topic,
+    "auto_create_topic": decide_topics.auto_create_topic,
+    "unregister_node": _unregister_node,
+    "elect_leaders": decide_elections.elect_leaders,
+    "alter_partition_reassignments": decide_reassignments.alter_partition_reassignments,
+    "decommission_broker": decide_reassignments.decommission_broker,
+    "drain_broker": decide_reassignments.drain_broker,
+    "alter_partitions": decide_in_sync.alter_partitions,
+    "report_recovered_logs": decide_in_sync.report_recovered_logs,
+    "report_damaged_logs": decide_in_sync.report_damaged_logs,
+    "alter_security": _alter_security,
+    "confirm_retention": _confirm_retention,
+}

@@ -1,0 +1,1 @@
+"""Computes the replicas, the leader and the ISR of partitions."""

@@ -1,0 +1,127 @@
+"""Computes the steps of partition reassignments. The functions are pure.
+
+New replicas are added first. The old ones leave only when all replicas of the target are in sync,
+so no acknowledged record ever has fewer replicas. The end of a move raises the leader epoch
+(invariant 2, one leader per epoch).
+
+A leader that is not in the target loses the leadership first, but stays in the ISR: it serves
+clients until it learns of the change or its session ends (invariant 3, node sessions). As long as
+the high watermark waits for it, nothing is committed that its responses lack. So nothing here
+removes a replica from the ISR. The new leader does that, once the replica replicates from it; see
+``in_sync_changes``.
+"""
+
+from msgspec.structs import replace
+
+from millstream_metadata.image import PartitionState, Reassignment
+from millstream_metadata.partitions.elections import Nodes, elected, stepped
+from millstream_protocol.errors import Reason, ServiceError
+
+
+def begun(
+    partition: PartitionState, target: tuple[int, ...], min_isr: int, nodes: Nodes
+) -> PartitionState:
+    """Return the partition after a reassignment to ``target`` began. Replicas that an earlier
+    reassignment was adding stay only if they are in the new target, the ISR or the ELR.
+
+    Raises ServiceError INVALID_REPLICA_ASSIGNMENT if it is not known yet which replica has every
+    acknowledged record.
+    """
+    if not target or len(set(target)) != len(target):
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT,
+            f"the replica list {list(target)} is empty or has duplicates",
+        )
+    added = tuple(one for one in target if one not in partition.settled)
+    return _moved(partition, target, added, min_isr, nodes)
+
+
+def cancelled(partition: PartitionState, nodes: Nodes) -> PartitionState:
+    """Return the partition after its reassignment was cancelled. Added replicas in the ISR are
+    removed only once at least min.insync.replicas of the old replicas are in the ISR. The other
+    added replicas are removed immediately.
+
+    Raises ServiceError NO_REASSIGNMENT_IN_PROGRESS, and INVALID_REPLICA_ASSIGNMENT if it is not
+    known yet which replica has every acknowledged record."""
+    if partition.reassignment is None:
+        raise ServiceError(
+            Reason.NO_REASSIGNMENT_IN_PROGRESS, "the partition is not being reassigned"
+        )
+    return _moved(partition, partition.settled, (), partition.min_isr, nodes)
+
+
+def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> PartitionState:
+    """``after`` with the next step of its reassignment, if one is due. ``before`` is the partition
+    before the command that changed it.
+
+    Once enough replicas of the target are in the ISR, one of them becomes the leader. Once the ISR
+    has no other members, the reassignment completes, which increments the leader epoch (invariant
+    2, one leader per epoch). Any change of a partition can make a step possible. For example, an
+    election may leave only replicas of the target in the ISR."""
+    moved = after.reassignment
+    if moved is None:
+        return after
+    there = tuple(one for one in moved.target if one in after.isr)
+    if len(there) < after.target_in_sync_min:
+        return after
+    led = after
+    if after.leader_id not in (None, *moved.target):
+        able = (one for one in there if (node := nodes.get(one)) and node.may_lead)
+        leader_id = next(able, None)
+        if leader_id is not None:
+            led = replace(after, leader_id=leader_id)
+    if len(there) == len(led.isr):
+        finished = replace(
+            led,
+            replicas=moved.target,
+            isr=there,
+            elr=(),
+            min_isr=moved.min_isr,
+            damaged=tuple(one for one in after.damaged if one in moved.target),
+            reassignment=None,
+        )
+        led = elected(finished, nodes)
+    elif led is after:
+        return after
+    return replace(
+        led,
+        leader_epoch=before.leader_epoch + 1,
+        partition_epoch=before.partition_epoch + 1,
+    )
+
+
+def _moved(
+    partition: PartitionState,
+    target: tuple[int, ...],
+    added: tuple[int, ...],
+    min_isr: int,
+    nodes: Nodes,
+) -> PartitionState:
+    stays = {*partition.settled, *added}
+    added = (*added, *(one for one in (*partition.isr, *partition.elr) if one not in stays))
+    moving = _held_by(partition, (*partition.settled, *added))
+    if target != moving.replicas or added:
+        moving = replace(moving, reassignment=Reassignment(target, added, min_isr))
+    return stepped(partition, elected(moving, nodes))
+
+
+def _held_by(partition: PartitionState, replicas: tuple[int, ...]) -> PartitionState:
+    """The partition with exactly these replicas and without a reassignment."""
+
+    def stay(node_ids: tuple[int, ...]) -> tuple[int, ...]:
+        return tuple(one for one in node_ids if one in replicas)
+
+    compared = partition.last_known_elr
+    if (
+        stay(compared) != compared
+    ):  # a removed replica may have the longest log (invariant 7, unclean restarts)
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT,
+            f"the logs of replicas {list(compared)} must be compared before one of them is removed",
+        )
+    return replace(
+        partition,
+        replicas=replicas,
+        damaged=stay(partition.damaged),
+        reassignment=None,
+    )

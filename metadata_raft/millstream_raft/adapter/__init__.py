@@ -1,0 +1,1 @@
+"""Connects PySyncObj to this package's storage, messages and membership."""

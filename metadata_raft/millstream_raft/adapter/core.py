@@ -1,0 +1,457 @@
+"""One metadata node's part in Raft, on PySyncObj. In this file, "the library" is PySyncObj."""
+
+import math
+from collections.abc import Callable, Collection
+from typing import Any, NoReturn
+
+from millstream_raft.adapter.journal import PySyncObjJournal
+from millstream_raft.adapter.members import PySyncObjMembers
+from millstream_raft.adapter.messages import from_pysyncobj, to_pysyncobj
+from millstream_raft.adapter.node import PySyncObjNode
+from millstream_raft.adapter.patches import VoterNode, enter_environment, syncobj
+from millstream_raft.adapter.snapshots import PySyncObjSnapshots
+from millstream_raft.consensus import NotProposed
+from millstream_raft.interfaces import Clock, FailStop, Random
+from millstream_raft.membership.members import (
+    KIND_MEMBERSHIP,
+    Membership,
+    initial_membership,
+    membership_command,
+)
+from millstream_raft.protocol.membership_history import MembershipHistory
+from millstream_raft.protocol.message_filter import MessageFilter, NodeView
+from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
+from millstream_raft.protocol.resignation import resignation_messages
+from millstream_raft.protocol.timeout_extension import TimeoutExtension
+from millstream_raft.raft_config import RaftConfig
+from millstream_raft.raft_messages import (
+    KIND_BATCH,
+    KIND_NOTHING,
+    AppendEntries,
+    EntriesLost,
+    Envelope,
+    InstallSnapshot,
+    LeaderLeaves,
+    LogEntry,
+    Message,
+    Position,
+    RequestVote,
+)
+from millstream_raft.rules import ALL_RULES, Rule
+from millstream_raft.storage.journal import Journal
+from millstream_raft.storage.snapshot_file import Snapshot, SnapshotFile
+from millstream_raft.storage.vote import VoteFile
+
+# A voter is silent once it has not responded to the leader for this long. That is about 60
+# heartbeats, and far longer than the delays on a busy machine. Elections do not depend on it.
+_SILENT_MS = 5_000
+
+#: Called once with the result of a proposal that was applied, or with None if another leader's
+#: entry replaced it. Never called if the node cannot determine the outcome of the proposal.
+ProposalDone = Callable[[list[bytes] | None], None]
+
+
+def _answering(done: ProposalDone) -> Callable[[list[bytes] | None, int], None]:
+    """Return a callback for the library. Proposals are never forwarded to another leader, so every
+    failure is definite."""
+    return lambda result, reason: done(result if reason == syncobj.FAIL_REASON.SUCCESS else None)
+
+
+class RaftCore:
+    """One voter. Only one thread at a time may call its methods, and they wait only for the disk.
+    They call ``apply``, ``dump``, ``restore`` and ``send`` on the same thread."""
+
+    def __init__(
+        self,
+        node_id: int,
+        voter_ids: Collection[int],
+        *,
+        journal: Journal,
+        votes: VoteFile,
+        snapshots: SnapshotFile,
+        apply: Callable[[int, bytes], list[bytes]],
+        dump: Callable[[], bytes],
+        restore: Callable[[int, bytes], None],
+        send: Callable[[int, Envelope], bool],
+        config: RaftConfig,
+        clock: Clock,
+        random: Random,
+        fail_stop: FailStop,
+        rules: frozenset[Rule] = ALL_RULES,
+        formatted_with: Membership | None = None,
+    ) -> None:
+        """``voter_ids`` are the initial voters of the quorum. ``formatted_with`` is the membership
+        in the folder's identity, if it has one."""
+        self.node_id = node_id
+        self._rules = rules
+        self._fail_stop = fail_stop
+        self._failure: str | None = None
+        self._journal = journal
+        self._votes = votes
+        self._non_voting = NonVotingPeriod(node_id, votes, self.fail)
+        self._snapshots = snapshots
+        self._apply, self._dump, self._restore = apply, dump, restore
+        self._send = send
+        self._config = config
+        self._clock, self._random = clock, random
+        self._filter = MessageFilter(rules)
+        self._history = MembershipHistory(formatted_with or initial_membership(voter_ids))
+        self._connected: set[int] = set()
+        # When each node last sent a message or connected, but not before this node's election.
+        self._heard_ms: dict[int, int] = {}
+        self._leader_seen_ms: int | None = None
+        self._extension = TimeoutExtension(config.election_timeout_min_ms)
+        # The term in which this node resigned as the leader because it is stopping.
+        self._left_term: int | None = None
+        self._enter()
+        committed_index = 1 if snapshots.last is None else snapshots.last.index
+        self._node = PySyncObjNode(
+            node_id,
+            config,
+            PySyncObjJournal(journal, votes, committed_index),
+            PySyncObjSnapshots(snapshots, self.dump, self.restore, self.fail, config),
+            self.apply,
+            self.send_from_pysyncobj,
+        )
+        self._members = PySyncObjMembers(self._node, node_id)
+        if snapshots.last is not None:
+            began_ms = clock.monotonic_ms()
+            self._node._SyncObj__loadDumpFile(clearJournal=False)
+            self._fail_again()
+            # The time spent on loading the snapshot is not a silence of the leader.
+            self._delay_election(clock.monotonic_ms() - began_ms)
+        self._follow_membership()
+
+    # Called by the driver.
+
+    def tick(self) -> None:
+        """Run the work that is due: elections, heartbeats, commits, applying entries and
+        snapshots."""
+        self._enter()
+        may_stand = self._may_stand()
+        if not may_stand:
+            self._node._SyncObj__raftElectionDeadline = math.inf
+        if self._journal.size_bytes > self._config.snapshot_journal_bytes:
+            self._node.forceLogCompaction()
+        self._node.doTick(0)
+        if not may_stand:
+            self._postpone_election(self._config.election_timeout_max_ms)
+        self._follow_membership()
+
+    def _may_stand(self) -> bool:
+        # A snapshot raises the applied index, but the commit index follows only later.
+        return (
+            not self._non_voting.lasts(max(self.commit_index, self.applied_index))
+            and self._left_term is None
+            and self.node_id in self.membership.voters
+        )
+
+    def receive(self, sender: int, envelope: Envelope) -> None:
+        """Process a message from another metadata node. The sender need not be a member as far as
+        this node knows, because this node's log may be too old."""
+        self._enter()
+        self._votes.mark_seen(sender)
+        if not self.leads:  # followers send nothing to each other, and a vote may elect this node
+            self._heard_ms = dict.fromkeys(self._members.followers, self._clock.monotonic_ms())
+        self._heard_ms[sender] = self._clock.monotonic_ms()
+        match envelope.message:
+            case EntriesLost(index):
+                if index > self.commit_index:  # otherwise the message is outdated
+                    self._non_voting.begin(sender, index, self._journal.last_index)
+                return
+            case RequestVote() if self._non_voting.until:
+                return
+            case LeaderLeaves(stand):
+                if (envelope.sender_term, sender) == (self.term, self.leader_id):
+                    self._leader_seen_ms = None
+                    if stand:
+                        self.campaign()
+                return
+        arrival = self._filter.arrive(sender, envelope, self._view(sender))
+        if arrival.message is not None:
+            self._deliver(VoterNode(sender), arrival.message)
+            self._follow_membership()
+        for reply in arrival.replies:
+            self._send_message(sender, reply)
+        # The id of a removed node may belong to a new, empty folder by now.
+        is_follower = self.leads and sender in self.membership.members
+        if is_follower and shows_loss(envelope, self.term, self.peer(sender)[1]):
+            self._send_message(sender, EntriesLost(self._journal.last_index))
+
+    def connected(self, peer: int) -> None:
+        """Record that messages can now be sent to a voter."""
+        self._enter()
+        self._connected.add(peer)
+        self._heard_ms[peer] = self._clock.monotonic_ms()
+        self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
+
+    def disconnected(self, peer: int) -> None:
+        """Record that messages can no longer be sent to a voter."""
+        self._enter()
+        self._connected.discard(peer)
+        if peer == self.leader_id:  # load does not close a connection, so the leader may be dead
+            self._delay_election(-self._extension.cancel())
+        self._node._SyncObj__transport._onNodeDisconnected(VoterNode(peer))
+
+    def propose(self, content: bytes, done: ProposalDone) -> None:
+        """Add an entry to the log at the next tick, if this node still leads then."""
+        self._enter()
+        self._node._applyCommand(bytes([KIND_BATCH]) + content, _answering(done))
+
+    def change_membership(self, wanted: Membership, done: ProposalDone) -> None:
+        """Add a membership to the log now. ``wanted.index`` is the index of the membership that it
+        replaces. Raises NotProposed."""
+        self._enter()
+        before = self.membership
+        self._check_change(before, wanted)
+        index = self._journal.last_index + 1
+        command = membership_command(Membership(index, wanted.voters, wanted.learners))
+        self._journal.append(LogEntry(command, index, self.term))
+        self._node._SyncObj__commandsWaitingCommit[index].append((self.term, _answering(done)))
+        self._node._SyncObj__newAppendEntriesTime = 0
+        self._members.note_removal(before.members.keys() - wanted.members.keys(), index)
+        self._follow_membership()
+
+    def _check_change(self, before: Membership, wanted: Membership) -> None:
+        if not self.leads or self._left_term is not None:
+            raise NotProposed("this node is not the leader", self.leader_id)
+        if Rule.OWN_TERM_BEFORE_CHANGE in self._rules and not self.leads_and_is_current:
+            raise NotProposed("the leader has not committed an entry of its term yet")
+        if Rule.ONE_CHANGE_AT_A_TIME in self._rules and before.index > self.commit_index:
+            raise NotProposed("the previous change of the members is not committed yet")
+        if wanted.index != before.index:
+            raise NotProposed("the members have changed in the meantime")
+        if len(before.voters.keys() ^ wanted.voters.keys()) > 1:
+            raise NotProposed("only one voter may be added or removed at a time")
+        if self.node_id not in wanted.voters:  # the library counts the leader for every majority
+            raise NotProposed("the leader must step down before it is removed")
+
+    def forget_proposals(self) -> None:
+        """Drop the proposals in progress without calling their callbacks. Called when the node has
+        lost the leadership, because the library would never remove some of them (S9)."""
+        self._node._SyncObj__commandsWaitingCommit.clear()
+
+    def campaign(self) -> None:
+        """Stand for election at the next tick."""
+        self._node._SyncObj__raftElectionDeadline = 0
+
+    def leave(self) -> None:
+        """Resign as the leader, because this node is stopping."""
+        self._enter()
+        self._left_term = self.term if self.leads else None
+        self._announce_resignation()
+
+    def step_down(self) -> None:
+        """Resign as the leader and become a follower, so that the next leader can remove this
+        node."""
+        self._enter()
+        if self.leads:
+            self._announce_resignation()
+            self._node._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
+            self._node._SyncObj__raftLeader = None
+            self._postpone_election(2 * self._config.election_timeout_max_ms)
+
+    def _announce_resignation(self) -> None:
+        heirs = self._connected & self.membership.voters.keys() if self.leads else set()
+        for peer, message in resignation_messages({one: self.peer(one)[1] for one in heirs}):
+            self._send_message(peer, message)
+
+    def compact(self) -> None:
+        """Write a snapshot at the next tick."""
+        self._node.forceLogCompaction()
+
+    def close(self) -> None:
+        """Sync and close the journal."""
+        self._enter()
+        self._node.destroy()
+
+    # State.
+
+    @property
+    def membership(self) -> Membership:
+        """The newest membership in the log, which is in effect even if it is not committed."""
+        return self._history.latest
+
+    @property
+    def committed_membership(self) -> Membership:
+        """The newest membership that this node knows to be committed."""
+        return self._history.at(self.commit_index)
+
+    @property
+    def is_only_voter(self) -> bool:
+        """True if this node alone is a majority."""
+        return self.membership.voters.keys() == {self.node_id}
+
+    @property
+    def leads(self) -> bool:
+        """True if this node is the leader, even if it has not applied all earlier entries yet."""
+        return bool(self._node._isLeader())
+
+    @property
+    def leads_and_is_current(self) -> bool:
+        """True once this leader has applied the first entry of its term, and thus all earlier
+        entries."""
+        first_own = self._node._SyncObj__noopIDx
+        return self.leads and first_own is not None and self.applied_index >= first_own
+
+    @property
+    def leader_id(self) -> int | None:
+        """The leader that this node follows, or this node if it leads."""
+        leader = self._node._getLeader()
+        return None if leader is None else int(leader.id)
+
+    @property
+    def term(self) -> int:
+        """Current term."""
+        return int(self._node.raftCurrentTerm)
+
+    @property
+    def commit_index(self) -> int:
+        """Highest index known to be committed."""
+        return int(self._node.raftCommitIndex)
+
+    @property
+    def applied_index(self) -> int:
+        """Highest index that was applied."""
+        return int(self._node.raftLastApplied)
+
+    @property
+    def non_voting_until(self) -> int:
+        """The index up to which the log must be committed before this node votes, or 0 if it may
+        vote now."""
+        return self._non_voting.until
+
+    @property
+    def unseen(self) -> frozenset[int]:
+        """Other voters that have never sent this node a message since its folder was formatted."""
+        return self._votes.unseen
+
+    def peer(self, peer: int) -> tuple[bool, int]:
+        """Whether a voter is connected, and the highest index known to be on its disk."""
+        return peer in self._connected, self._members.match_index(peer) if self.leads else 0
+
+    def is_silent(self, peer: int) -> bool:
+        """True if this node leads, and a voter has not responded for several seconds."""
+        return self.leads and self._clock.monotonic_ms() - self._heard_ms[peer] > _SILENT_MS
+
+    def due_ms(self) -> int | None:
+        """Milliseconds until the next tick is due; None if there is no work until an event."""
+        self._enter()
+        if self.leads:
+            if self.is_only_voter and not self._connected:
+                return None
+            due_s = self._node._SyncObj__newAppendEntriesTime
+        elif not (self.is_only_voter or self._connected):
+            return None  # without connections the library does not start an election
+        else:
+            due_s = self._node._SyncObj__raftElectionDeadline
+        # The library acts only after the deadline has passed, so add a millisecond.
+        return max(0, int(due_s * 1000) + 1 - self._clock.monotonic_ms())
+
+    # Called by the library.
+
+    def fail(self, reason: str) -> NoReturn:
+        """Stop the process."""
+        self._failure = reason
+        self._fail_stop(reason)
+
+    def _fail_again(self) -> None:
+        """Repeat a fail-stop that the library has swallowed. In tests, a fail-stop raises an
+        exception instead of exiting, and the library catches every exception while it loads a
+        snapshot."""
+        if self._failure is not None:
+            self._fail_stop(self._failure)
+
+    def apply(self, index: int, command: bytes) -> list[bytes] | None:
+        """Apply a committed entry."""
+        if command[:1] == bytes([KIND_NOTHING]):
+            return None
+        if command[:1] == bytes([KIND_MEMBERSHIP]):
+            return []  # it took effect when it was appended
+        if command[:1] != bytes([KIND_BATCH]):
+            self.fail(f"entry {index} of the log has a command of unknown kind {command[:1]!r}")
+        try:
+            return self._apply(index, command[1:])
+        except Exception as error:  # noqa: BLE001 - this node's state would diverge
+            self.fail(f"applying entry {index} raised {error!r}")
+
+    def dump(self, last: LogEntry, previous: LogEntry) -> Snapshot:
+        """A snapshot of the state, whose last two entries are these."""
+        try:
+            return Snapshot(last, previous, self._dump(), self._history.logged_at(last.index))
+        except Exception as error:  # noqa: BLE001 - the state can no longer be trusted
+            self.fail(f"dumping the state raised {error!r}")
+
+    def restore(self, snapshot: Snapshot) -> None:
+        """Replace the state."""
+        try:
+            self._restore(snapshot.last.index, snapshot.state)
+        except Exception as error:  # noqa: BLE001 - the library would continue without a state
+            self.fail(f"restoring the snapshot up to {snapshot.last.index} raised {error!r}")
+
+    def send_from_pysyncobj(self, peer: int, message: dict[str, Any]) -> bool:
+        """Send a message of the library, unless it is of a kind that is not used here."""
+        value = from_pysyncobj(message)
+        if isinstance(value, AppendEntries | InstallSnapshot) and not self._replicates_to(peer):
+            return False
+        return value is not None and self._send_message(peer, value)
+
+    def _replicates_to(self, peer: int) -> bool:
+        if self._left_term == self.term:
+            return False  # it would prevent the other voters from voting
+        return (
+            peer in self.membership.voters
+            or self.leads_and_is_current
+            or Rule.OWN_TERM_BEFORE_LEARNERS not in self._rules
+        )
+
+    def _send_message(self, peer: int, message: Message) -> bool:
+        # Others may rely on the message, so everything in the log must be on this disk first.
+        self._journal.sync()
+        return self._send(peer, Envelope(self.term, message))
+
+    def _deliver(self, node: VoterNode, message: Message) -> None:
+        from_leader = (
+            isinstance(message, AppendEntries | InstallSnapshot) and message.term >= self.term
+        )
+        began_ms = self._clock.monotonic_ms()
+        self._node._SyncObj__transport._onMessageReceived(node, to_pysyncobj(message))
+        self._fail_again()
+        if from_leader:
+            self._leader_seen_ms = self._clock.monotonic_ms()
+            # Loading a large snapshot may take as long as an election timeout. The leader's
+            # messages wait to be read during that time, but the library counts it as silence.
+            busy_ms = self._leader_seen_ms - began_ms
+            self._delay_election(busy_ms + self._extension.note_message(self.term, began_ms))
+
+    def _delay_election(self, delay_ms: int) -> None:
+        self._node._SyncObj__raftElectionDeadline += delay_ms / 1000
+
+    def _postpone_election(self, wait_ms: int) -> None:
+        self._node._SyncObj__raftElectionDeadline = (self._clock.monotonic_ms() + wait_ms) / 1000
+
+    def _follow_membership(self) -> None:
+        """Give the library the newest membership in the log. This must follow every step that can
+        change the log, before the library counts votes or acknowledgements again."""
+        try:
+            self._history.follow(self._journal.entries, self._snapshots.membership)
+        except ValueError as error:
+            self.fail(f"the log has an invalid membership: {error}")
+        for added in self._members.follow(self.membership, self._journal.last_index, self._clock):
+            self._heard_ms[added] = self._clock.monotonic_ms()
+
+    def _view(self, sender: int) -> NodeView:
+        seen_ms, last = self._leader_seen_ms, self._journal.entries[-1]
+        return NodeView(
+            term=self.term,
+            is_leader=self.leads and self._left_term != self.term,
+            leader_active=seen_ms is not None
+            and self._clock.monotonic_ms() - seen_ms < self._config.election_timeout_min_ms,
+            last_applied=self.applied_index,
+            next_index=self._members.next_index(sender),
+            from_member=sender in self.membership.members,
+            last_entry=Position(last.index, last.term),
+        )
+
+    def _enter(self) -> None:
+        enter_environment(self._clock, self._random)

@@ -1,0 +1,1 @@
+"""Decides when a node with an empty folder may join the quorum, and in which state."""

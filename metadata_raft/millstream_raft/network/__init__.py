@@ -1,0 +1,1 @@
+"""The streams between metadata nodes, and the encoding of their messages."""

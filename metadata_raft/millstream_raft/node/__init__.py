@@ -1,0 +1,1 @@
+"""Runs one member of the quorum: its proposals, its steps and its thread."""

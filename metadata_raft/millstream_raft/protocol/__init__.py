@@ -1,0 +1,1 @@
+"""The parts of the Raft protocol that this package adds to PySyncObj or corrects."""

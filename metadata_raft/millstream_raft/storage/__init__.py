@@ -1,0 +1,1 @@
+"""The files of a metadata node: its identity, journal, vote and snapshot."""

@@ -1,0 +1,1 @@
+"""Routes the requests of consumer groups to their coordinators."""

@@ -1,0 +1,1 @@
+"""Serves the cluster's metadata to clients."""
