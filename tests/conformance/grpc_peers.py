@@ -7,7 +7,8 @@ from typing import Any
 
 import grpc
 
-from millstream.transport import Channel, Limits, Server
+from millstream.transport import Channel, Limits
+from millstream.transport.server import Server
 
 MESSAGE_BYTES_MAX = 1024 * 1024
 OPTIONS = (("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),)

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream.record import build_batch, encode_records
-from millstream.transport import Limits, Server
+from millstream.transport import Limits
+from millstream.transport.server import Server
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_server.broker.app import BrokerApp

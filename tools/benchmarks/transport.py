@@ -13,8 +13,9 @@ from typing import Any
 
 import grpc
 
-from millstream.transport import Channel, Limits, Server
+from millstream.transport import Channel, Limits
 from millstream.transport.event_loop import new_event_loop
+from millstream.transport.server import Server
 from millstream_server.runtime.system.memory import keep_big_blocks_on_the_heap
 from tools.figures import cpu_seconds, integer, print_result, progress
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import structlog
 from prometheus_client import CollectorRegistry
 
-from millstream.transport import TlsContext
+from millstream.transport.listener import TlsContext
 from millstream.transport.time_budget import TimeBudget
 from millstream_metadata.image import NamedListener
 from millstream_server.node import settings

@@ -11,14 +11,12 @@ Calls that carry many messages can use ``read_each`` and ``write_now`` instead o
 ``write``. They then handle and send small messages without waking a task.
 
 ``windows`` limits the data that is buffered in memory, ``floods`` limits the frames that carry no
-data, ``time_budget`` limits the time that clients use on the event loop, and ``strangers`` limits
+data, ``time_budget`` limits the time that clients use on the event loop, and ``pending_logins`` limits
 the connections that have not logged in. A server can pass requests that are not gRPC to its owner:
 see ``exchange``.
 """
 
 from millstream.transport.channel import Channel
 from millstream.transport.connection import Limits
-from millstream.transport.listener import TlsContext
-from millstream.transport.server import Server
 
-__all__ = ["Channel", "Limits", "Server", "TlsContext"]
+__all__ = ["Channel", "Limits"]

@@ -35,13 +35,13 @@ def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
 
 
 def time_is_up() -> bool:
-    """Return True if the calling task works for a client, and should await ``give_way``. A loop
+    """Return True if the calling task works for a client, and should await ``yield_time_slice``. A loop
     that never has to wait calls this, since a task cannot be interrupted."""
     share = _share.get()
     return share is not None and share.budget.time_is_up()
 
 
-async def give_way() -> None:
+async def yield_time_slice() -> None:
     """Let other work run before the calling task continues."""
     share = _share.get()
     await (asyncio.sleep(0) if share is None else _Turn(share, new=False))

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
 from millstream.transport.server_call import FindHandler
-from millstream.transport.strangers import Anonymous, Strangers
+from millstream.transport.strangers import Anonymous, PendingLogins
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 
@@ -52,7 +52,7 @@ class Exchange(Protocol):
 
 
 #: Handles one request, in a task that is cancelled when the client disconnects.
-Answer = Callable[[Request, Exchange], Coroutine[Any, Any, None]]
+HttpHandler = Callable[[Request, Exchange], Coroutine[Any, Any, None]]
 
 
 class Accepted(asyncio.BufferedProtocol):
@@ -82,18 +82,18 @@ class Web(Protocol):
     """Handles every request that is not gRPC."""
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
-        """See ``Answer``. ``find_handler`` looks up the server's gRPC handlers."""
+        """See ``HttpHandler``. ``find_handler`` looks up the server's gRPC handlers."""
 
     def http1_connection(
         self,
         limits: Limits,
         held: HeldBytes,
         share: Share,
-        answer: Answer,
+        answer: HttpHandler,
         on_lost: Callable[[Accepted], None],
-        strangers: Strangers | None,
+        pending_logins: PendingLogins | None,
     ) -> Accepted:
-        """Create the server side of an HTTP/1.1 connection. ``strangers`` is None unless the server
+        """Create the server side of an HTTP/1.1 connection. ``pending_logins`` is None unless the server
         requires a login."""
 
     def close(self) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Connection
-from millstream.transport.exchange import Answer, Request
+from millstream.transport.exchange import HttpHandler, Request
 from millstream.transport.frames import FIRST_FRAME_MAX, header_frames
 from millstream.transport.header_fields import Fields, encode_fields
 from millstream.transport.messages import BodyReader, MessageFault
@@ -24,7 +24,7 @@ class Http2Exchange:
         share: Share,
         end_stream: Callable[[Stream, bytes], None],
         request: Request,
-        answer: Answer,
+        answer: HttpHandler,
     ) -> None:
         self._outbox = connection.outbox
         self._end_stream = end_stream

@@ -27,7 +27,7 @@ _EXPECTED_S_MAX = 0.004
 _FRAMES_PER_STEP = 32
 
 
-class Intake:
+class ReadScheduler:
     """Parses the input of one connection within its share of the time budget."""
 
     def __init__(

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TypeVar
 
-from millstream.transport.lobby import Lobby
+from millstream.transport.lobby import ConnectionLimiter
 from millstream.transport.peers import address_of
 from millstream.transport.resolver import split_address
 
@@ -42,7 +42,7 @@ class Listener:
         self._sockets: list[socket.socket] = []
         # The tasks that accept connections or set them up.
         self._tasks: set[asyncio.Task[None]] = set()
-        self._lobby: Lobby | None = None
+        self._limiter: ConnectionLimiter | None = None
         self.port = self._bind(address)
 
     def _bind(self, address: str) -> int:
@@ -78,13 +78,13 @@ class Listener:
         self,
         new_connection: Callable[[], _Connection],
         on_failed: Callable[[_Connection], None],
-        lobby: Lobby | None = None,
+        limiter: ConnectionLimiter | None = None,
     ) -> None:
         """Start accepting connections. ``on_failed`` is called with each connection that could not
-        be set up. With a ``lobby``, a connection is set up only when there is space for it."""
-        self._lobby = lobby
-        if lobby is not None and self._tls is not None:
-            lobby.allow_for_tls()
+        be set up. With a ``limiter``, a connection is set up only when there is space for it."""
+        self._limiter = limiter
+        if limiter is not None and self._tls is not None:
+            limiter.allow_for_tls()
         for listener in self._sockets:
             self._spawn(self._accept(listener, partial(self._greet, new_connection, on_failed)))
 
@@ -124,14 +124,14 @@ class Listener:
 
     async def _wait_for_space(self, first: socket.socket) -> int:
         """Return how many connections may be set up now, including ``first``."""
-        if self._lobby is None:
+        if self._limiter is None:
             return _ACCEPTED_TOGETHER
         try:
-            await self._lobby.make_space()
+            await self._limiter.make_space()
         except asyncio.CancelledError:
             first.close()
             raise
-        return min(_ACCEPTED_TOGETHER, self._lobby.space)
+        return min(_ACCEPTED_TOGETHER, self._limiter.space)
 
     async def _greet(
         self,
@@ -147,8 +147,8 @@ class Listener:
         try:
             endpoint.setblocking(False)
             peer = address_of(endpoint.getpeername())
-            if self._lobby is not None:
-                self._lobby.add(task, peer, task.cancel)
+            if self._limiter is not None:
+                self._limiter.add(task, peer, task.cancel)
             if tls is None:
                 await loop.connect_accepted_socket(lambda: connection, endpoint)
             else:
@@ -165,8 +165,8 @@ class Listener:
             if isinstance(error, ssl.SSLError | TimeoutError):
                 self._on_refused(peer, f"TLS: {_why(error)}")
         finally:
-            if self._lobby is not None:
-                self._lobby.remove(task)
+            if self._limiter is not None:
+                self._limiter.remove(task)
 
 
 def _why(error: OSError) -> str:

@@ -19,7 +19,7 @@ class _Entry(NamedTuple):
     drop: Callable[[], object]
 
 
-class Lobby:
+class ConnectionLimiter:
     """The connections that are being set up or must still log in. While it is full, new
     connections wait in the backlog of the listening socket."""
 

@@ -61,7 +61,7 @@ def gunzip(data: bytes, bytes_max: int) -> bytes:
     return out
 
 
-def unpack_if_small(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
+def decompress_if_small(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
     """Decompress a message, or return None if that would take too long for an event loop. The
     compressed size does not decide this alone, because zstd can expand 2 KiB to 64 MiB. Raises
     MessageFault."""
@@ -184,10 +184,10 @@ class MessageReader:
         assert self._decompress is not None
         return _unpack_up_to(self._decompress, message, min(bytes_max, self.bytes_max))
 
-    def unpack_if_small(self, message: Packed) -> bytes | None:
-        """See the function ``unpack_if_small``."""
+    def decompress_if_small(self, message: Packed) -> bytes | None:
+        """See the function ``decompress_if_small``."""
         assert self._decompress is not None
-        return unpack_if_small(self._decompress, message, self.bytes_max)
+        return decompress_if_small(self._decompress, message, self.bytes_max)
 
 
 class FirstMessageReader(MessageReader):

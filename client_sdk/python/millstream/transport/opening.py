@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from typing import cast
 
 from millstream.transport.exchange import Accepted
-from millstream.transport.strangers import Stranger, Strangers
+from millstream.transport.strangers import PendingLogin, PendingLogins
 
 _FIRST_BYTES_S = 10.0
 _READ_BYTES = 1024
@@ -16,7 +16,7 @@ _HTTP1 = re.compile(rb"[A-Z]{3,7} /")
 _UNDECIDED = re.compile(rb"[A-Z]{0,7} ?")
 
 
-class Opening(Accepted):
+class VersionDetector(Accepted):
     """Hands its transport to an HTTP/1.1 or HTTP/2 connection, and adds no overhead afterwards."""
 
     def __init__(
@@ -25,14 +25,14 @@ class Opening(Accepted):
         http2: Callable[[], Accepted],
         on_opened: Callable[[Accepted, asyncio.Transport], None],
         on_lost: Callable[[Accepted], None],
-        strangers: Strangers | None,
+        pending_logins: PendingLogins | None,
     ) -> None:
         self._http1 = http1
         self._http2 = http2
         self._on_opened = on_opened
         self._on_lost = on_lost
-        self._strangers = strangers
-        self._stranger: Stranger | None = None
+        self._pending_logins = pending_logins
+        self._pending_login: PendingLogin | None = None
         self._buffer = memoryview(bytearray(_READ_BYTES))
         self._size = 0
         self._transport: asyncio.Transport | None = None
@@ -45,8 +45,8 @@ class Opening(Accepted):
         if tls is not None and tls.selected_alpn_protocol() == "h2":
             self._hand_over(transport, self._http2())
             return
-        if self._strangers is not None:
-            self._stranger = self._strangers.add(self, self._transport)
+        if self._pending_logins is not None:
+            self._pending_login = self._pending_logins.add(self, self._transport)
         # This timeout is not reported as a rejected client, because browsers open connections
         # speculatively.
         self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
@@ -95,7 +95,7 @@ class Opening(Accepted):
         self._transport = None
         if self._timer is not None:
             self._timer.cancel()
-        if self._stranger is not None:
-            self._stranger.forget()
-            self._stranger = None
+        if self._pending_login is not None:
+            self._pending_login.forget()
+            self._pending_login = None
         self._on_lost(self)

@@ -1,4 +1,4 @@
-"""The server side of an HTTP/2 connection on a server that requires a login: see ``strangers``."""
+"""The server side of an HTTP/2 connection on a server that requires a login: see ``pending_logins``."""
 
 import asyncio
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from millstream.transport.client_tasks import start_client_task
 from millstream.transport.frames import MAX_CONCURRENT_STREAMS, ErrorCode, settings_frame
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
 from millstream.transport.server_connection import GRPC_TYPE, ServerConnection, checked_fields
-from millstream.transport.strangers import CLOSED, STALLED, Anonymous, Stranger, Strangers
+from millstream.transport.strangers import CLOSED, STALLED, Anonymous, PendingLogin, PendingLogins
 from millstream.transport.stream import Stream
 
 # The concurrent streams of a stranger. Its client queues further calls until the login.
@@ -31,44 +31,47 @@ class ScreenedConnection(ServerConnection):
     is not read during a screening, and at most one small message is kept for each of its streams.
     """
 
-    def __init__(self, strangers: Strangers, *arguments: Any) -> None:
+    def __init__(self, pending_logins: PendingLogins, *arguments: Any) -> None:
         """For the other arguments, see ``ServerConnection``."""
         super().__init__(*arguments)
-        self._strangers = strangers
+        self._pending_logins = pending_logins
         # None after the login.
-        self._stranger: Stranger | None = None
+        self._pending_login: PendingLogin | None = None
         self._screening: asyncio.Task[None] | None = None
         self._usual_abandoned_max = self._abandoned_max
         self._stalled_frames = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
-        self._stranger = self._strangers.add(self, cast("asyncio.Transport", transport))
+        self._pending_login = self._pending_logins.add(self, cast("asyncio.Transport", transport))
         super().connection_made(transport)
-        if self._stranger is not None:
+        if self._pending_login is not None:
             self._abandoned_max = _ABANDONED_MAX
             self._limit_writes(_WRITE_BYTES, _WRITE_BYTES)
-            self._intake.parse, self._intake.always_reads_little = self._parse_frame, True
+            self._read_scheduler.parse, self._read_scheduler.always_reads_little = (
+                self._parse_frame,
+                True,
+            )
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.BaseProtocol``. A stranger is counted until its socket is closed."""
         super().connection_lost(exc)
-        if self._stranger is not None:
-            self._stranger.forget()
-            self.transport = self._intake.transport = CLOSED
+        if self._pending_login is not None:
+            self._pending_login.forget()
+            self.transport = self._read_scheduler.transport = CLOSED
 
     def _greeting(self) -> bytes:
-        return self._settings(self._streams_max if self._stranger is None else _STREAMS_MAX)
+        return self._settings(self._streams_max if self._pending_login is None else _STREAMS_MAX)
 
     def _log_in(self) -> None:
-        self._stranger, self._abandoned_max = None, self._usual_abandoned_max
-        self._intake.parse, self._intake.always_reads_little = self._parse, False
+        self._pending_login, self._abandoned_max = None, self._usual_abandoned_max
+        self._read_scheduler.parse, self._read_scheduler.always_reads_little = self._parse, False
         self._limit_writes()
         self.outbox.control(settings_frame({MAX_CONCURRENT_STREAMS: self._streams_max}))
 
     def _parse_frame(self, view: memoryview, frames_max: int) -> bytes:
         """Parse a single frame, so that parsing can stop right after the headers of a request."""
-        is_stalled = self._stranger is not None and self._stranger.is_stalled()
+        is_stalled = self._pending_login is not None and self._pending_login.is_stalled()
         self._stalled_frames = self._stalled_frames + 1 if is_stalled else 0
         if self._stalled_frames > _STALLED_FRAMES_MAX:
             self.close(ErrorCode.ENHANCE_YOUR_CALM, STALLED)
@@ -77,14 +80,14 @@ class ScreenedConnection(ServerConnection):
     def _accept(
         self, stream_id: int, fields: Fields, end_stream: bool, anonymous: Anonymous | None = None
     ) -> None:
-        if self._stranger is None or anonymous is not None:
+        if self._pending_login is None or anonymous is not None:
             super()._accept(stream_id, fields, end_stream, anonymous)
             return
         found = checked_fields(stream_id, fields)
         method, path = found[b":method"], found[b":path"]
         if list_bytes(fields) <= HEADER_LIST_BYTES_MAX:
-            self._intake.hold()
-            work = self._screen(self._stranger, stream_id, method, path, fields, end_stream)
+            self._read_scheduler.hold()
+            work = self._screen(self._pending_login, stream_id, method, path, fields, end_stream)
             self._screening = start_client_task(self._share, work)
             self._screening.add_done_callback(self._screened)
         elif GRPC_TYPE.match(found.get(b"content-type", b"")):
@@ -95,14 +98,14 @@ class ScreenedConnection(ServerConnection):
 
     async def _screen(
         self,
-        stranger: Stranger,
+        pending_login: PendingLogin,
         stream_id: int,
         method: bytes,
         path: bytes,
         fields: Fields,
         end_stream: bool,
     ) -> None:
-        anonymous = await stranger.screen(method, path, fields)
+        anonymous = await pending_login.screen(method, path, fields)
         if anonymous is None:
             self._log_in()
             self._accept(stream_id, fields, end_stream)
@@ -136,11 +139,11 @@ class ScreenedConnection(ServerConnection):
         if task.exception() is not None:
             self.close(ErrorCode.INTERNAL_ERROR, "the server failed to check the credentials")
             task.result()  # the event loop logs the exception
-        self._intake.release()
+        self._read_scheduler.release()
         self._stream_closed()
 
     def _end_stream(self, stream: Stream, frames: bytes) -> None:
-        if self._stranger is None:
+        if self._pending_login is None:
             super()._end_stream(stream, frames)
         else:  # without a timer, which would keep each finished stream in memory
             stream.finish(frames)

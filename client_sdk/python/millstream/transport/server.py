@@ -10,16 +10,16 @@ import grpc
 
 from millstream.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream.transport.connection import Limits
-from millstream.transport.exchange import Accepted, Answer, Web
+from millstream.transport.exchange import Accepted, HttpHandler, Web
 from millstream.transport.listener import Listener, TlsContext
-from millstream.transport.lobby import Lobby
-from millstream.transport.opening import Opening
+from millstream.transport.lobby import ConnectionLimiter
+from millstream.transport.opening import VersionDetector
 from millstream.transport.peers import identity_of
 from millstream.transport.screened_connection import ScreenedConnection
 from millstream.transport.serial_thread import SerialThread
 from millstream.transport.server_call import Handler, Priority, PriorityOf
 from millstream.transport.server_connection import OnFailed, ServerConnection
-from millstream.transport.strangers import Screen, Strangers
+from millstream.transport.strangers import PendingLogins, Screen
 from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
 
@@ -68,7 +68,7 @@ class Server(grpc.aio.Server):
         #: Set it before the server starts.
         self.on_failed: OnFailed = lambda *_: None
         self._unpacker = SerialThread("grpc-unpacker")
-        self._strangers: Strangers | None = None
+        self._pending_logins: PendingLogins | None = None
         self._expires: CertificateFilter = lambda names: False
         self._expiries: dict[Accepted, CertificateExpiry] = {}
         self._listeners: list[Listener] = []
@@ -92,8 +92,8 @@ class Server(grpc.aio.Server):
 
     def require_login(self, screen: Screen) -> None:
         """Limit each connection until ``screen`` has accepted one of its requests: see
-        ``strangers``. Call this before ``start``."""
-        self._strangers = Strangers(screen, Lobby(self._on_refused))
+        ``pending_logins``. Call this before ``start``."""
+        self._pending_logins = PendingLogins(screen, ConnectionLimiter(self._on_refused))
 
     def enforce_certificate_expiry(self, applies_to: CertificateFilter) -> None:
         """Close a connection when its certificate expires. Call this before ``start``."""
@@ -118,16 +118,18 @@ class Server(grpc.aio.Server):
 
     async def start(self) -> None:
         """See ``grpc.aio.Server``."""
-        lobby = None if self._strangers is None else self._strangers.lobby
+        limiter = None if self._pending_logins is None else self._pending_logins.limiter
         for listener in self._listeners:
-            listener.start(self._new_connection, self._lost, lobby)
+            listener.start(self._new_connection, self._lost, limiter)
 
     def _new_connection(self) -> Accepted:
         if self._web is None:
             return self._http2(None)
         answer = partial(self._web.answer, self._find_handler)
         http1, http2 = partial(self._http1, self._web, answer), partial(self._http2, answer)
-        return self._noted(Opening(http1, http2, self._opened, self._lost, self._strangers))
+        return self._noted(
+            VersionDetector(http1, http2, self._opened, self._lost, self._pending_logins)
+        )
 
     def _opened(self, connection: Accepted, transport: asyncio.Transport) -> None:
         def shut_down() -> None:
@@ -144,17 +146,21 @@ class Server(grpc.aio.Server):
             self._expiries[connection] = CertificateExpiry(certificate, shut_down, close)
             self._expiries[connection].start()
 
-    def _http1(self, web: Web, answer: Answer) -> Accepted:
+    def _http1(self, web: Web, answer: HttpHandler) -> Accepted:
         share = self._budget.new_share()
         return self._noted(
             web.http1_connection(
-                self._limits, self._held, share, answer, self._lost, self._strangers
+                self._limits, self._held, share, answer, self._lost, self._pending_logins
             )
         )
 
-    def _http2(self, answer: Answer | None) -> Accepted:
-        strangers = self._strangers
-        create = ServerConnection if strangers is None else partial(ScreenedConnection, strangers)
+    def _http2(self, answer: HttpHandler | None) -> Accepted:
+        pending_logins = self._pending_logins
+        create = (
+            ServerConnection
+            if pending_logins is None
+            else partial(ScreenedConnection, pending_logins)
+        )
         connection = create(
             self._limits,
             self._held,

@@ -10,7 +10,7 @@ from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
 
-from millstream.transport.client_tasks import give_way, start_client_task, time_is_up
+from millstream.transport.client_tasks import start_client_task, time_is_up, yield_time_slice
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
@@ -245,7 +245,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     async def read(self) -> Any:
         """See ``grpc.aio.ServicerContext``."""
         if self._received and time_is_up():
-            await give_way()
+            await yield_time_slice()
         try:
             data = await self.stream.receive()
         except MessageFault as fault:
@@ -295,7 +295,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self._send_headers()
         await self.stream.send(data)
         if self._handler.response_streaming and time_is_up():
-            await give_way()
+            await yield_time_slice()
 
     async def send_initial_metadata(self, initial_metadata: Any) -> None:
         """See ``grpc.aio.ServicerContext``."""

@@ -8,7 +8,7 @@ from typing import cast
 import grpc
 
 from millstream.transport.connection import FRAME_BYTES_MAX, Connection, Limits
-from millstream.transport.exchange import Accepted, Answer, Request
+from millstream.transport.exchange import Accepted, HttpHandler, Request
 from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import (
     FIRST_FRAME_MAX,
@@ -36,7 +36,7 @@ from millstream.transport.header_fields import (
     status_fields,
 )
 from millstream.transport.http2_exchange import Http2Exchange
-from millstream.transport.intake import SMALL_READ_BYTES, Intake
+from millstream.transport.intake import SMALL_READ_BYTES, ReadScheduler
 from millstream.transport.messages import FirstMessageReader, MessageReader
 from millstream.transport.peers import address_of, identity_of
 from millstream.transport.serial_thread import SerialThread
@@ -87,7 +87,7 @@ class ServerConnection(Connection, Accepted):
         find_handler: FindHandler,
         on_lost: Callable[["ServerConnection"], None],
         on_refused: Callable[[str, str], None],
-        answer_web: Answer | None = None,
+        answer_web: HttpHandler | None = None,
         unpacker: SerialThread | None = None,
         on_failed: OnFailed = lambda *_: None,
     ) -> None:
@@ -97,7 +97,7 @@ class ServerConnection(Connection, Accepted):
         self._priority_of = priority_of
         self._share = budget.new_share()
         self._urgent_share: Share | None = None
-        self._intake: Intake
+        self._read_scheduler: ReadScheduler
         # The shares of the clients whose calls the peer forwards, least recently used first.
         self._forwarded_shares: dict[str | bytes, Share] = {}
         # True once the peer is known to be another server, whose input is read without a limit.
@@ -124,7 +124,7 @@ class ServerConnection(Connection, Accepted):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
-        self._intake = Intake(
+        self._read_scheduler = ReadScheduler(
             cast("asyncio.Transport", transport), self.window, self._share, self._parse
         )
         super().connection_made(transport)
@@ -159,7 +159,7 @@ class ServerConnection(Connection, Accepted):
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
         buffer = Connection.get_buffer(self, sizehint)
-        if self._unlimited or not self._intake.reads_little():
+        if self._unlimited or not self._read_scheduler.reads_little():
             return buffer
         return buffer[:SMALL_READ_BYTES]
 
@@ -176,11 +176,11 @@ class ServerConnection(Connection, Accepted):
                 return
             self._greeted += len(begin)
             view = view[len(begin) :]
-        if self._unlimited and not self._intake.paused:
+        if self._unlimited and not self._read_scheduler.paused:
             self._parse(view)
         elif view:
             self._reader.kept = b""  # the view begins with these bytes
-            self._intake.received(view)
+            self._read_scheduler.received(view)
         if not self.window.growing:
             self._progress_s = self._received_s
         elif self._received_s - self._progress_s >= _PROGRESS_INTERVAL_S:
@@ -188,7 +188,7 @@ class ServerConnection(Connection, Accepted):
             self.outbox.control(frame(PING, 0, 0, _PROGRESS_PING))
 
     def _check_ping_response(self, silent_since_s: float) -> None:
-        if self._intake.paused:  # the response may be waiting in the socket
+        if self._read_scheduler.paused:  # the response may be waiting in the socket
             self._received_s = self.loop.time()
         super()._check_ping_response(silent_since_s)
 
@@ -284,7 +284,7 @@ class ServerConnection(Connection, Accepted):
         if end_stream:
             call.stream.end_received()
         self.calls[call] = None
-        sent_s = self._received_s if self._unlimited else self._intake.sent_s
+        sent_s = self._received_s if self._unlimited else self._read_scheduler.sent_s
         call.start(find_handler, self._share_of(call), sent_s)
 
     def _share_of(self, call: ServerCall[Stream]) -> Share | None:
@@ -305,11 +305,13 @@ class ServerConnection(Connection, Accepted):
                 del shares[next(iter(shares))]
             return share
         if self._urgent_share is None:
-            self._urgent_share = self._intake.share = self._share.budget.new_share(urgent=True)
+            self._urgent_share = self._read_scheduler.share = self._share.budget.new_share(
+                urgent=True
+            )
         return self._urgent_share
 
     def _accept_web(
-        self, stream_id: int, request: Request, answer: Answer, end_stream: bool
+        self, stream_id: int, request: Request, answer: HttpHandler, end_stream: bool
     ) -> None:
         exchange = Http2Exchange(stream_id, self, self._share, self._end_stream, request, answer)
         self.streams[stream_id] = exchange.stream
@@ -437,7 +439,7 @@ class ServerConnection(Connection, Accepted):
     def _lost(self, reason: str) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._intake.close()
+        self._read_scheduler.close()
         self._on_lost(self)
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from millstream.transport.header_fields import Fields
-from millstream.transport.lobby import Lobby
+from millstream.transport.lobby import ConnectionLimiter
 from millstream.transport.peers import address_of
 from millstream.transport.server_call import FindHandler, Handler
 
@@ -71,30 +71,30 @@ class Closable(Protocol):
         """Close the connection and cancel its handlers immediately."""
 
 
-class Strangers:
+class PendingLogins:
     """The strangers of one server."""
 
-    def __init__(self, screen: Screen, lobby: Lobby) -> None:
+    def __init__(self, screen: Screen, limiter: ConnectionLimiter) -> None:
         self.screen = screen
-        self.lobby = lobby
+        self.limiter = limiter
 
     def add(self, connection: Closable, transport: asyncio.Transport) -> "Stranger | None":
         """Count a new connection. Returns None if its client has a verified certificate."""
         if transport.get_extra_info("peercert"):
             return None
-        stranger = Stranger(self, connection, transport)
-        self.lobby.add(stranger, stranger.peer, stranger.drop)
-        return stranger
+        pending_login = PendingLogin(self, connection, transport)
+        self.limiter.add(pending_login, pending_login.peer, pending_login.drop)
+        return pending_login
 
 
-class Stranger:
+class PendingLogin:
     """One connection that has not logged in."""
 
     def __init__(
-        self, strangers: Strangers, connection: Closable, transport: asyncio.Transport
+        self, pending_logins: PendingLogins, connection: Closable, transport: asyncio.Transport
     ) -> None:
         self.peer = address_of(transport.get_extra_info("peername"))
-        self._strangers = strangers
+        self._pending_logins = pending_logins
         self._connection = connection
         self._transport = transport
         self._loop = asyncio.get_running_loop()
@@ -102,7 +102,7 @@ class Stranger:
 
     async def screen(self, method: bytes, path: bytes, fields: Fields) -> Anonymous | None:
         """See ``Screen``. After a valid login, the connection is no longer counted."""
-        anonymous = await self._strangers.screen(method, path, fields, self.peer)
+        anonymous = await self._pending_logins.screen(method, path, fields, self.peer)
         if anonymous is None:
             self.forget()
         return anonymous
@@ -132,5 +132,5 @@ class Stranger:
     def forget(self) -> None:
         """Stop counting and timing the connection, because it has logged in or is closed."""
         self._timer.cancel()
-        self._strangers.lobby.remove(self)
+        self._pending_logins.limiter.remove(self)
         self._transport = CLOSED

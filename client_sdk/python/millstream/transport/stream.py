@@ -227,7 +227,7 @@ class Stream:
 
     async def _unpacked(self, message: Packed) -> bytes:
         reader = self._reader
-        if (small := reader.unpack_if_small(message)) is not None:
+        if (small := reader.decompress_if_small(message)) is not None:
             return small
         if self._unpacker is None:
             return await asyncio.to_thread(reader.unpack, message)

@@ -9,7 +9,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from millstream.transport.listener import Listener, TlsContext
-from millstream.transport.lobby import Lobby
+from millstream.transport.lobby import ConnectionLimiter
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.backlog import ReconnectPauses
 from millstream_server.kafka.port.connection import Connection
@@ -49,9 +49,9 @@ class KafkaServer:
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
         # The connections that must still log in, oldest first.
-        self._strangers: dict[Connection, None] = {}
-        self._lobby = Lobby(on_refused)
-        self._lobby.count_max = max(1, min(self._lobby.count_max, limits.connections_max // 2))
+        self._pending_logins: dict[Connection, None] = {}
+        self._limiter = ConnectionLimiter(on_refused)
+        self._limiter.count_max = max(1, min(self._limiter.count_max, limits.connections_max // 2))
         self.request_memory = RequestMemory(limits.held_bytes_max)
         self.reconnect_pauses = ReconnectPauses(limits.reconnect_pause_ms / 1000)
         self._all_closed = asyncio.Event()
@@ -61,8 +61,8 @@ class KafkaServer:
         """Accept connections. Without a guard, every client has full access."""
         self.guard = guard
         self.routes = Routes(routes)
-        lobby = self._lobby if self.listener.authentication_mode == "required" else None
-        self._listener.start(lambda: Connection(self), self.forget, lobby)
+        limiter = self._limiter if self.listener.authentication_mode == "required" else None
+        self._listener.start(lambda: Connection(self), self.forget, limiter)
         self._check_progress()
 
     async def stop(self, grace_s: float) -> None:
@@ -85,28 +85,28 @@ class KafkaServer:
 
     def admit(self, connection: Connection) -> None:
         """See ``Port``."""
-        strangers = self._strangers
-        if strangers and len(self._connections) >= self.limits.connections_max:
-            next(iter(strangers)).drop("too many connections have not logged in")
+        pending_logins = self._pending_logins
+        if pending_logins and len(self._connections) >= self.limits.connections_max:
+            next(iter(pending_logins)).drop("too many connections have not logged in")
         if len(self._connections) >= self.limits.connections_max:
             connection.drop(f"kafka.max.connections={self.limits.connections_max} is reached")
             return
         self._connections[connection] = None
         if connection.must_log_in:
-            strangers[connection] = None
-            self._lobby.add(connection, connection.peer, connection.abort)
+            pending_logins[connection] = None
+            self._limiter.add(connection, connection.peer, connection.abort)
         self._all_closed.clear()
 
     def note_login(self, connection: Connection) -> None:
         """See ``Port``."""
-        self._strangers.pop(connection, None)
-        self._lobby.remove(connection)
+        self._pending_logins.pop(connection, None)
+        self._limiter.remove(connection)
 
     def forget(self, connection: Connection) -> None:
         """See ``Port``."""
         self._connections.pop(connection, None)
-        self._strangers.pop(connection, None)
-        self._lobby.remove(connection)
+        self._pending_logins.pop(connection, None)
+        self._limiter.remove(connection)
         self.held_bytes -= connection.held_bytes
         self.request_memory.note(connection, 0, growing=False)
         if not self._connections:

@@ -6,8 +6,10 @@ from functools import partial
 
 from prometheus_client import CollectorRegistry
 
-from millstream.transport import Limits, Server, TlsContext
+from millstream.transport import Limits
 from millstream.transport.exchange import Web
+from millstream.transport.listener import TlsContext
+from millstream.transport.server import Server
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.logs.ingestion.otlp.services import (
     EXPORT_BYTES_MAX,

@@ -1,6 +1,6 @@
 """Decides from its headers alone how to serve a request on a connection that has not logged in.
 
-The transport's ``strangers`` describes the limits of such a connection. The table of calls still
+The transport's ``pending_logins`` describes the limits of such a connection. The table of calls still
 authenticates every call, so a mistake here cannot grant access.
 """
 

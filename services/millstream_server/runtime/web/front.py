@@ -9,10 +9,10 @@ from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import MethodDescriptor
 
 from millstream.transport import Limits
-from millstream.transport.exchange import Accepted, Answer, Exchange, Request
+from millstream.transport.exchange import Accepted, Exchange, HttpHandler, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
 from millstream.transport.server_call import FindHandler
-from millstream.transport.strangers import Strangers
+from millstream.transport.strangers import PendingLogins
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
@@ -82,13 +82,13 @@ class WebFront:
         limits: Limits,
         held: HeldBytes,
         share: Share,
-        answer: Answer,
+        answer: HttpHandler,
         on_lost: Callable[[Accepted], None],
-        strangers: Strangers | None,
+        pending_logins: PendingLogins | None,
     ) -> Accepted:
         """See ``Web``."""
         return Http1Connection(
-            limits, held, share, self._patience_s, answer, on_lost, self._on_refused, strangers
+            limits, held, share, self._patience_s, answer, on_lost, self._on_refused, pending_logins
         )
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:

@@ -14,12 +14,12 @@ import h11
 
 from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Limits, shared_buffer
-from millstream.transport.exchange import Accepted, Answer, Request
+from millstream.transport.exchange import Accepted, HttpHandler, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
 from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.peers import address_of, identity_of
-from millstream.transport.strangers import CLOSED, STALLED, Stranger, Strangers
+from millstream.transport.strangers import CLOSED, STALLED, PendingLogin, PendingLogins
 from millstream.transport.time_budget import Share
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.transport.windows import HeldBytes
@@ -40,15 +40,15 @@ class Http1Connection(Accepted):
         held: HeldBytes,
         share: Share,
         patience_s: float,
-        answer: Answer,
+        answer: HttpHandler,
         on_lost: Callable[[Accepted], None],
         on_refused: Callable[[str, str], None],
-        strangers: Strangers | None,
+        pending_logins: PendingLogins | None,
     ) -> None:
-        """The connection is closed after ``patience_s`` without a request. With ``strangers``, its
+        """The connection is closed after ``patience_s`` without a request. With ``pending_logins``, its
         requests are screened until one has valid credentials."""
-        self._strangers = strangers
-        self._stranger: Stranger | None = None
+        self._pending_logins = pending_logins
+        self._pending_login: PendingLogin | None = None
         # True while a request is screened. Nothing is read or parsed meanwhile.
         self._screening = False
         self._limits = limits
@@ -87,13 +87,13 @@ class Http1Connection(Accepted):
         self._peer = address_of(transport.get_extra_info("peername"))
         self._transport.set_write_buffer_limits(_BUFFERED_BYTES_MAX)
         self._begin_idling()
-        if self._strangers is not None:
-            self._stranger = self._strangers.add(self, self._transport)
+        if self._pending_logins is not None:
+            self._pending_login = self._pending_logins.add(self, self._transport)
         _set_options(transport.get_extra_info("socket"), self._limits)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
-        return self._buffer if self._stranger is None else self._buffer[:SMALL_READ_BYTES]
+        return self._buffer if self._pending_login is None else self._buffer[:SMALL_READ_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
@@ -117,8 +117,8 @@ class Http1Connection(Accepted):
         """See ``asyncio.BaseProtocol``."""
         self._idle.cancel()
         self._abandon()
-        if self._stranger is not None:
-            self._stranger.forget()
+        if self._pending_login is not None:
+            self._pending_login.forget()
             self._transport = CLOSED
         self._on_lost(self)
 
@@ -170,26 +170,26 @@ class Http1Connection(Accepted):
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))
         request = Request(head.method, head.target, fields, self._peer, identity)
-        if self._stranger is None:
+        if self._pending_login is None:
             self._accept(request)
         elif list_bytes(fields) > HEADER_LIST_BYTES_MAX:
             self._refuse(431, f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes")
-        elif self._stranger.is_stalled():
+        elif self._pending_login.is_stalled():
             self._on_refused(self._peer, STALLED)
             self.close()
         else:
             self._screening = True
             self._transport.pause_reading()
-            self._start(self._screen(self._stranger, request))
+            self._start(self._screen(self._pending_login, request))
 
-    async def _screen(self, stranger: Stranger, request: Request) -> None:
+    async def _screen(self, pending_login: PendingLogin, request: Request) -> None:
         try:
-            anonymous = await stranger.screen(request.method, request.path, request.fields)
+            anonymous = await pending_login.screen(request.method, request.path, request.fields)
         except Exception:
             self.close()
             raise
         if anonymous is None:
-            self._stranger = None
+            self._pending_login = None
         else:
             path, fields = anonymous.path, anonymous.fields
             request = replace(request, path=path, fields=fields, anonymous=anonymous)

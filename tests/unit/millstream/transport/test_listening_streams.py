@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import grpc
 import pytest
 
-from millstream.transport import Limits, Server
+from millstream.transport import Limits
 from millstream.transport.frames import (
     ACK,
     CONTINUATION,
@@ -24,6 +24,7 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
+from millstream.transport.server import Server
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.waiting import until
 

@@ -7,10 +7,11 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from millstream.transport import Channel, Server
+from millstream.transport import Channel
 from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import DATA, END_HEADERS, HEADERS, frame
 from millstream.transport.messages import prefix
+from millstream.transport.server import Server
 from millstream.transport.server_call import Priority
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.time_budget import ManualBudget
@@ -123,7 +124,11 @@ async def test_unread_messages_stay_in_the_socket_until_the_handlers_read(served
         client.writer.write(frame(HEADERS, END_HEADERS, 1, REQUEST))
         client.writer.write(frame(DATA, 0, 1, message) * 1_000)
     connections = served.server._connections
-    await until(lambda: sum(hasattr(one, "_intake") and one._intake.paused for one in connections))
+    await until(
+        lambda: sum(
+            hasattr(one, "_read_scheduler") and one._read_scheduler.paused for one in connections
+        )
+    )
     assert served.server._held.bytes < 8_000_000
     served.may_read.set()
     await until(lambda: len(served.requests) == 12_000)
@@ -162,7 +167,7 @@ async def test_the_age_of_a_node_connection_does_not_count_against_its_calls(ser
         note, metadata = node.unary_unary("/test.Service/Note"), ((CLIENT, "client"),)
         await note(b"first", metadata=metadata)
         [connection] = served.server._connections
-        connection._intake.sent_s -= 3_600
+        connection._read_scheduler.sent_s -= 3_600
         stop = served.budget.keep_busy()
         assert await note(b"later", metadata=metadata, timeout=600) == b"later"
         stop()

@@ -5,9 +5,10 @@ import threading
 
 import grpc
 
-from millstream.transport import Limits, Server
+from millstream.transport import Limits
 from millstream.transport.messages import gunzip
 from millstream.transport.serial_thread import SerialThread
+from millstream.transport.server import Server
 
 
 async def test_the_work_of_a_cancelled_caller_finishes_before_the_next_begins():

@@ -10,8 +10,9 @@ from contextlib import AsyncExitStack, suppress
 import grpc
 import pytest
 
-from millstream.transport import Channel, Server, lobby, strangers
+from millstream.transport import Channel, lobby, strangers
 from millstream.transport.frames import GOAWAY, SETTINGS, ErrorCode
+from millstream.transport.server import Server
 from millstream.transport.strangers import STALLED, Anonymous
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import Authority

@@ -6,7 +6,12 @@ from functools import partial
 
 import pytest
 
-from millstream.transport.client_tasks import give_way, start_client_task, start_subtask, time_is_up
+from millstream.transport.client_tasks import (
+    start_client_task,
+    start_subtask,
+    time_is_up,
+    yield_time_slice,
+)
 from tests.fakes.time_budget import ManualBudget
 from tests.fakes.waiting import until
 
@@ -77,7 +82,7 @@ async def test_all_steps_of_a_light_client_run_ahead_of_busy_clients(budget):
         began_s = budget.now_s
         for _ in range(5):
             budget.spend(1)
-            await give_way()
+            await yield_time_slice()
         return budget.now_s - began_s
 
     assert await start_client_task(light, request()) == pytest.approx(0.005)
@@ -143,7 +148,7 @@ async def test_requests_in_progress_finish_before_many_new_ones_begin(budget):
         order.append(number)
         in_progress.add(number)
         counts.append(len(in_progress))
-        await give_way()
+        await yield_time_slice()
         in_progress.remove(number)
 
     budget.fall_behind()
@@ -169,7 +174,7 @@ async def test_a_subtask_that_never_waits_gives_way_when_its_time_is_up(budget):
         for _ in range(50):
             budget.spend(1)
             if time_is_up():
-                await give_way()
+                await yield_time_slice()
 
     async def handler():
         await start_subtask(loop())
@@ -188,7 +193,7 @@ async def test_a_task_that_waits_for_its_turn_can_be_cancelled_and_can_time_out(
         async with asyncio.timeout(timeout_s):
             while True:
                 budget.spend(1)
-                await give_way()
+                await yield_time_slice()
 
     cancelled, timed = (start_client_task(budget.new_share(), endless(s)) for s in (None, 0.01))
     with pytest.raises(TimeoutError):
@@ -201,7 +206,7 @@ async def test_a_task_that_waits_for_its_turn_can_be_cancelled_and_can_time_out(
 
 async def test_a_task_without_a_client_is_not_limited():
     async def work():
-        await give_way()
+        await yield_time_slice()
         return time_is_up()
 
     assert await start_subtask(work()) is False

@@ -9,7 +9,7 @@ import cramjam
 import grpc
 import pytest
 
-from millstream.transport.messages import MessageFault, unpack_if_small
+from millstream.transport.messages import MessageFault, decompress_if_small
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 
 # Longer than one chunk of framed snappy, which holds 64 KiB.
@@ -55,5 +55,5 @@ def test_a_truncated_or_corrupt_message_is_rejected(
 def test_a_few_bytes_that_expand_a_lot_are_not_unpacked_on_the_event_loop() -> None:
     small, large = (bytes(cramjam.zstd.compress(bytes(size))) for size in (1_000, 8_000_000))
     assert len(large) < 1_000
-    assert unpack_if_small(ENCODINGS[b"zstd"], small, 2**26) == bytes(1_000)
-    assert unpack_if_small(ENCODINGS[b"zstd"], large, 2**26) is None
+    assert decompress_if_small(ENCODINGS[b"zstd"], small, 2**26) == bytes(1_000)
+    assert decompress_if_small(ENCODINGS[b"zstd"], large, 2**26) is None

@@ -18,7 +18,7 @@ from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from millstream.transport.client_tasks import give_way, time_is_up
+from millstream.transport.client_tasks import time_is_up, yield_time_slice
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
@@ -125,14 +125,14 @@ class _Export(Struct):
         try:
             for _ in layout.scan(request):
                 if time_is_up():
-                    await give_way()
+                    await yield_time_slice()
         except ValueError as error:
             message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
             raise ServiceError(Reason.INVALID_REQUEST, message) from None
         resource = None
         for scope in layout.scopes():
             if resource is not None and time_is_up():
-                await give_way()
+                await yield_time_slice()
             if scope.resource is not resource:
                 resource, target = scope.resource, await self._target(scope.resource)
             if isinstance(target, ServiceError):
@@ -177,7 +177,7 @@ class _Export(Struct):
         to_line = partial(line_of, source.origin, shared, bytes_max)
         for index in scope.records:
             if index > scope.records.start and time_is_up():
-                await give_way()
+                await yield_time_slice()
             member = request[layout.begins[index] : layout.ends[index]]
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)

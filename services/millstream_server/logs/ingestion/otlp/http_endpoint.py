@@ -9,7 +9,7 @@ import grpc
 
 from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
-from millstream.transport.messages import Decompress, MessageFault, unpack_if_small
+from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
 from millstream.transport.server_call import FindHandler
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.http_responses import (
@@ -176,7 +176,7 @@ class _Export:
 
     async def _unpacked(self, decompress: Decompress, body: bytes) -> bytes:
         try:
-            small = unpack_if_small(decompress, body, EXPORT_BYTES_MAX)
+            small = decompress_if_small(decompress, body, EXPORT_BYTES_MAX)
             if small is not None:
                 return small
             return await self._unpacker.request(

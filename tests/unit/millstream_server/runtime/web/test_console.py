@@ -11,7 +11,6 @@ from functools import partial
 
 import pytest
 
-from millstream.transport import Server
 from millstream.transport.frames import (
     DATA,
     END_STREAM,
@@ -23,6 +22,7 @@ from millstream.transport.frames import (
     settings_frame,
     window_update,
 )
+from millstream.transport.server import Server
 from millstream.transport.strangers import STALLED
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.screening import screen

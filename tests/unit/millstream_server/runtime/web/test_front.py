@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 import pytest
 
-from millstream.transport import Channel, Limits, Server
+from millstream.transport import Channel, Limits
 from millstream.transport.frames import (
     DATA,
     END_STREAM,
@@ -27,6 +27,7 @@ from millstream.transport.frames import (
 )
 from millstream.transport.header_fields import FieldDecoder, encode_fields
 from millstream.transport.messages import prefix
+from millstream.transport.server import Server
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2
 from millstream_server.runtime.rpc.access import Operation, always
