@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 
 from millstream.transport import Channel, Limits
-from millstream.transport.server import Server
+from millstream_server.runtime.transport.server import Server
 
 MESSAGE_BYTES_MAX = 1024 * 1024
 OPTIONS = (("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),)

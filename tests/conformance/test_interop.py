@@ -27,7 +27,7 @@ from pathlib import Path
 import pytest
 
 from millstream.transport import Channel
-from millstream.transport.server import Server
+from millstream_server.runtime.transport.server import Server
 from tests.conformance.interop import CASES, service
 from tests.fakes.certificate_authority import Authority
 from tests.programs import skip_or_fail

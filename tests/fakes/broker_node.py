@@ -10,7 +10,6 @@ from prometheus_client import CollectorRegistry
 
 from millstream.record import build_batch, encode_records
 from millstream.transport import Limits
-from millstream.transport.server import Server
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_server.broker.app import BrokerApp
@@ -22,6 +21,7 @@ from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
+from millstream_server.runtime.transport.server import Server
 from tests.fakes.cluster import FakeMetadata
 
 _OPTIONS = (

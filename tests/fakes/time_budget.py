@@ -1,6 +1,6 @@
 """A time budget whose clock moves only when a test says that work took time."""
 
-from millstream.transport.time_budget import TimeBudget
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 
 class ManualBudget(TimeBudget):

@@ -257,7 +257,7 @@ def test_connections_without_a_login_cannot_use_up_the_limit(secured, token):
 
 
 def test_a_crowd_above_the_limit_waits_and_logs_in(secured, token, monkeypatch):
-    monkeypatch.setattr("millstream.transport.lobby._PROTECTED_S", 60.0)
+    monkeypatch.setattr("millstream_server.runtime.transport.connection_limiter._PROTECTED_S", 60.0)
     with ExitStack() as stack:
         for one in [stack.enter_context(closing(Wire(secured))) for _ in range(30)]:
             assert one.log_in(token) == 0

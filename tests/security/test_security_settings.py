@@ -4,13 +4,13 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.testing import Cluster
-from millstream.transport.peers import identity_of
 from millstream_server.node import secret_files, settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import ConfigError, load_config
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.security_warnings import security_warnings
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
+from millstream_server.runtime.transport.peers import identity_of
 
 EXPOSED_CONSOLE = {"console.enable": True, "listeners": "0.0.0.0:9092", "plaintext.allow": True}
 TLS = {"tls.certificate.file": "c", "tls.key.file": "k", "tls.ca.file": "a"}

@@ -15,8 +15,8 @@ import grpc
 
 from millstream.transport import Channel, Limits
 from millstream.transport.event_loop import new_event_loop
-from millstream.transport.server import Server
 from millstream_server.runtime.system.memory import keep_big_blocks_on_the_heap
+from millstream_server.runtime.transport.server import Server
 from tools.figures import cpu_seconds, integer, print_result, progress
 
 # The message size in bytes, the messages in flight, and the total number of messages.

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info
 
-from millstream.transport.time_budget import TimeBudget
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import LISTENERS_VERSION, highest_allowed
 from millstream_protocol.errors import Reason, ServiceError
@@ -47,6 +46,7 @@ from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch
 from millstream_server.runtime.system.interfaces import Clock, Files
 from millstream_server.runtime.system.platform import raise_descriptor_limit
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.authentication.node_logins import NodeLogins
 from millstream_server.security.quotas.calls import CallQuotas
 from millstream_server.security.serving.guard import Guard

@@ -10,8 +10,6 @@ from typing import TYPE_CHECKING
 import structlog
 from prometheus_client import CollectorRegistry
 
-from millstream.transport.listener import TlsContext
-from millstream.transport.time_budget import TimeBudget
 from millstream_metadata.image import NamedListener
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
@@ -25,6 +23,8 @@ from millstream_server.runtime.network.tls_renewal import (
 )
 from millstream_server.runtime.rpc.callers import Callers, NodeProofs
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from millstream_server.runtime.transport.listener import TlsContext
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console
 from millstream_server.runtime.web.front import WebFront
 

@@ -34,13 +34,13 @@ from millstream.transport.header_fields import (
     read_status,
     read_timeout,
 )
-from millstream.transport.server_call import Priority
-from millstream.transport.server_connection import ServerConnection
-from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.parser import QueryError, parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.runtime.transport.server_call import Priority
+from millstream_server.runtime.transport.server_connection import ServerConnection
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
 from tools.campaigns.fuzzing.wire import Wire, run
 

@@ -15,7 +15,6 @@ from prometheus_client import CollectorRegistry, Info
 from millstream.record import compression
 from millstream.transport.frames import DATA, END_STREAM, ErrorCode, frame, reset_stream
 from millstream.transport.messages import MessageFault, prefix
-from millstream.transport.time_budget import TimeBudget
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.services import UnservedExports
@@ -28,6 +27,7 @@ from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.front import WebFront
 from tests.security.stranger_traffic import CONNECT_STREAM, GREETING, GRPC, WATCH, headers, http1
 from tools.campaigns.fuzzing.wire import Wire, run

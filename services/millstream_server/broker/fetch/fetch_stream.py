@@ -2,7 +2,6 @@
 
 import asyncio
 
-from millstream.transport.client_tasks import current_share
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.fetch.cursor import Cursor
@@ -18,6 +17,7 @@ from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.transport.client_tasks import current_share
 
 
 class FetchStream:

@@ -11,7 +11,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, S
 
 import grpc
 
-from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -25,6 +24,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 _QUEUED_MESSAGES_MAX = 4
 # Limits on a request for a topic's newest records: their number, and the bytes that are examined.

@@ -13,7 +13,6 @@ from zlib import crc32
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
-from millstream.transport.client_tasks import start_subtask
 from millstream.transport.tracebacks import release_traceback
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
@@ -28,6 +27,7 @@ from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 _DELTA_MS_MIN = -(1 << 31)
 _ACKS = frozenset(pb.Acks.values())

@@ -16,7 +16,6 @@ from typing import Any
 import grpc
 from msgspec.structs import replace
 
-from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
@@ -37,6 +36,7 @@ from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.network.addresses import peer_host
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Stream
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 
 class MemberSessionStream:

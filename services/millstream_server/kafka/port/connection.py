@@ -17,12 +17,7 @@ from typing import Any, Protocol, cast
 
 import structlog
 
-from millstream.transport.certificate_expiry import EXPIRED, GRACE_S, CertificateExpiry
 from millstream.transport.connection import shared_buffer
-from millstream.transport.intake import SMALL_READ_BYTES
-from millstream.transport.peers import address_of, identity_of
-from millstream.transport.strangers import CLOSED
-from millstream.transport.time_budget import TimeBudget
 from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.port.backlog import Backlog, ReconnectPauses
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
@@ -48,6 +43,15 @@ from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from millstream_server.runtime.system.platform import set_socket_option
+from millstream_server.runtime.transport.certificate_expiry import (
+    EXPIRED,
+    GRACE_S,
+    CertificateExpiry,
+)
+from millstream_server.runtime.transport.peers import address_of, identity_of
+from millstream_server.runtime.transport.pending_logins import CLOSED
+from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.serving.guard import Guard
 
 _log = structlog.get_logger()

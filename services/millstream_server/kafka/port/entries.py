@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
-from millstream.transport.client_tasks import start_subtask
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 T = TypeVar("T")
 Item = TypeVar("Item")

@@ -8,14 +8,14 @@ from typing import Any, Protocol
 import structlog
 from msgspec import Struct
 
-from millstream.transport.client_tasks import start_client_task
-from millstream.transport.time_budget import Share
 from millstream_server.kafka.port.meter import metered
 from millstream_server.kafka.protocol.denials import Denials
 from millstream_server.kafka.protocol.encoding.api import Api, Request
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, Route
 from millstream_server.runtime.rpc.access import Operation, Resources
+from millstream_server.runtime.transport.client_tasks import start_client_task
+from millstream_server.runtime.transport.time_budget import Share
 
 _log = structlog.get_logger()
 

@@ -8,9 +8,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream.transport.listener import Listener, TlsContext
-from millstream.transport.lobby import ConnectionLimiter
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.backlog import ReconnectPauses
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.kafka.port.exchange import DirectRoute
@@ -18,6 +15,9 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
+from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
+from millstream_server.runtime.transport.listener import Listener, TlsContext
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.security.serving.guard import Guard
 
 # How often all connections are checked within the shortest of their time limits.

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
-from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.forwarding.peers import Peers
@@ -16,6 +15,7 @@ from millstream_server.logs.queries.position import PartitionRange
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 _Response = TypeVar("_Response")
 

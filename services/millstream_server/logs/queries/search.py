@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
-from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
@@ -22,6 +21,7 @@ from millstream_server.logs.queries.merge import Merge, Page, Span
 from millstream_server.logs.queries.position import PartitionRange, Position
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.totals import Totals
+from millstream_server.runtime.transport.client_tasks import start_subtask
 
 _Responses = AsyncGenerator[search_pb.SearchResponse, None]
 

@@ -14,7 +14,6 @@ import grpc
 from msgspec import Struct
 from msgspec.structs import replace
 
-from millstream.transport.forwarding import CLIENT
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.network.node_name import named_node
@@ -23,6 +22,7 @@ from millstream_server.runtime.network.tls_principals import PrincipalMapping, d
 from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
 from millstream_server.runtime.rpc.account import UNLIMITED, Account
 from millstream_server.runtime.rpc.listener_policy import DEFAULT_LISTENER, ListenerPolicy
+from millstream_server.runtime.transport.forwarding import CLIENT
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

@@ -9,11 +9,11 @@ from typing import Any, TypeVar
 
 import grpc
 
-from millstream.transport.forwarding import CLIENT
 from millstream_metadata.security.principals import NODE_NAME
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import ANY_NODE, DIRECT, LISTENER, PRINCIPAL, Caller
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.transport.forwarding import CLIENT
 
 _Response = TypeVar("_Response")
 

@@ -7,10 +7,6 @@ from functools import partial
 from prometheus_client import CollectorRegistry
 
 from millstream.transport import Limits
-from millstream.transport.exchange import Web
-from millstream.transport.listener import TlsContext
-from millstream.transport.server import Server
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.logs.ingestion.otlp.services import (
     EXPORT_BYTES_MAX,
     LOGS_METHOD,
@@ -28,6 +24,10 @@ from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefus
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.exchange import Web
+from millstream_server.runtime.transport.listener import TlsContext
+from millstream_server.runtime.transport.server import Server
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 # A message above ``MESSAGE_BYTES_MAX`` is rejected with a reason. The transport cannot give a
 # reason, so it accepts messages up to this size.

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
 
-from millstream.transport.time_budget import Share
 from millstream_server.runtime.rpc.account import BYTES_OUT, UNLIMITED, Account
 from millstream_server.runtime.rpc.rows import Stream
 from millstream_server.runtime.system.soon import Soon
+from millstream_server.runtime.transport.time_budget import Share
 
 
 class Outlet:

@@ -6,12 +6,12 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream.transport.forwarding import CLIENT
-from millstream.transport.server_call import Priority, ServerCall
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.rows import is_public
+from millstream_server.runtime.transport.forwarding import CLIENT
+from millstream_server.runtime.transport.server_call import Priority, ServerCall
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 # A group evicts a member with late heartbeats, and Kubernetes restarts a node with late probes.
 _URGENT_METHODS = frozenset(

@@ -10,14 +10,14 @@ from typing import Any, cast
 import grpc
 
 from millstream.transport.header_fields import Fields
-from millstream.transport.server_call import Handler
-from millstream.transport.strangers import Anonymous
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.ingestion.otlp.services import METHODS
 from millstream_server.runtime.network.node_secret import NODE_PROOF
 from millstream_server.runtime.rpc.callers import Callers, Context
 from millstream_server.runtime.rpc.errors import code_and_trailers
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.pending_logins import Anonymous
+from millstream_server.runtime.transport.server_call import Handler
 
 # The size limit of a request that needs no login. A health check has only the name of a service.
 _OPEN_BYTES_MAX = 1024

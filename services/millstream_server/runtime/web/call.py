@@ -7,13 +7,13 @@ from typing import Any, Protocol
 
 import grpc
 
-from millstream.transport.client_tasks import current_share
-from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
-from millstream.transport.server_call import FindHandler, Handler, ServerCall
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.transport.client_tasks import current_share
+from millstream_server.runtime.transport.exchange import Exchange, Request
+from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_server.runtime.web.statuses import Status
 
 # How long a response waits for a body that is discarded. Some clients report a network error if the

@@ -3,10 +3,10 @@
 import asyncio
 from pathlib import Path
 
-from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.rpc.refused_peers import OnRefused
+from millstream_server.runtime.transport.exchange import Exchange, Request
 from millstream_server.runtime.web.console_origins import ConsoleOrigins, host_of
 from millstream_server.runtime.web.response import respond_text
 from millstream_server.runtime.web.static_files import StaticFile, accepts_gzip, read_files

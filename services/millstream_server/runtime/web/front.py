@@ -9,17 +9,17 @@ from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import MethodDescriptor
 
 from millstream.transport import Limits
-from millstream.transport.exchange import Accepted, Exchange, HttpHandler, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
-from millstream.transport.server_call import FindHandler
-from millstream.transport.strangers import PendingLogins
-from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.http_endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused
 from millstream_server.runtime.rpc.rows import is_public
+from millstream_server.runtime.transport.exchange import Accepted, Exchange, HttpHandler, Request
+from millstream_server.runtime.transport.pending_logins import PendingLogins
+from millstream_server.runtime.transport.server_call import FindHandler
+from millstream_server.runtime.transport.time_budget import Share
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.console import Console, authority_of

@@ -12,19 +12,24 @@ from typing import cast
 import grpc
 import h11
 
-from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Limits, shared_buffer
-from millstream.transport.exchange import Accepted, HttpHandler, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
-from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.messages import BodyReader, MessageFault
-from millstream.transport.peers import address_of, identity_of
-from millstream.transport.strangers import CLOSED, STALLED, PendingLogin, PendingLogins
-from millstream.transport.time_budget import Share
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.shortening import shortened
 from millstream_server.runtime.system.platform import set_keepalive_times, set_socket_option
+from millstream_server.runtime.transport.client_tasks import start_client_task
+from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Request
+from millstream_server.runtime.transport.peers import address_of, identity_of
+from millstream_server.runtime.transport.pending_logins import (
+    CLOSED,
+    STALLED,
+    PendingLogin,
+    PendingLogins,
+)
+from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES
+from millstream_server.runtime.transport.time_budget import Share
 
 _KEEPALIVE_PROBES = 3
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.

@@ -5,8 +5,8 @@ from http import HTTPStatus
 
 import grpc
 
-from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
+from millstream_server.runtime.transport.exchange import Exchange, Request
 from millstream_server.runtime.web.protocols import Framing, WebProtocol
 from millstream_server.runtime.web.statuses import Status
 

@@ -8,11 +8,11 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.simulation.world.network import Connection, Network
 from tests.simulation.world.process import Process
 

@@ -9,7 +9,6 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from prometheus_client import CollectorRegistry, generate_latest
 
-from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2  # noqa: F401 - its service is described
 from millstream_server.broker.servicer import BROKER_SERVICE
 from millstream_server.runtime.rpc.access import Operation, always
@@ -18,6 +17,7 @@ from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.forwarding import call_options
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.waiting import until
 
 SERVING = health_pb2.HealthCheckResponse.SERVING

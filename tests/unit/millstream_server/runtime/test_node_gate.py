@@ -14,7 +14,6 @@ from prometheus_client import CollectorRegistry
 
 import millstream.v1
 import millstream_protocol.v1
-from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2 as broker
 from millstream_server.broker.servicer import BROKER_SERVICE
 from millstream_server.runtime.network.channels import OPTIONS
@@ -25,6 +24,7 @@ from millstream_server.runtime.rpc.callers import PRINCIPAL, Caller, Callers
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.rows import PUBLIC_PREFIXES, Row, Service
+from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of, with_handlers
 

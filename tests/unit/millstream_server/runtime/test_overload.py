@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from millstream.transport.server_call import Priority
 from millstream_server.runtime.rpc.overload import priority_of
+from millstream_server.runtime.transport.server_call import Priority
 
 RAFT = "/millstream_server.v1.RaftService/SendMessages"
 PUBLISH = "/millstream.v1.BrokerService/Publish"

@@ -18,7 +18,6 @@ from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from millstream.transport.client_tasks import time_is_up, yield_time_slice
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
@@ -38,6 +37,7 @@ from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
 # A larger record, resource or scope is converted on a thread.

@@ -7,10 +7,8 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
-from millstream.transport.server_call import FindHandler
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.http_responses import (
     as_json,
@@ -25,6 +23,8 @@ from millstream_server.logs.ingestion.otlp.services import (
 )
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.refused_peers import OnExportRefused
+from millstream_server.runtime.transport.exchange import Exchange, Request
+from millstream_server.runtime.transport.server_call import FindHandler
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.response import JSON, respond_whole

@@ -8,7 +8,6 @@ import grpc
 import pytest
 from msgspec.structs import replace
 
-from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
@@ -18,6 +17,7 @@ from millstream_server.cluster.groups.group_front import GroupFront
 from millstream_server.runtime.rpc.callers import DIRECT, Caller, Callers
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.forwarding import CLIENT
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 

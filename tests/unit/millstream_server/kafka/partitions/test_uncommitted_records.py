@@ -12,7 +12,6 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream.record.batch import ATTRIBUTE_CONTROL
-from millstream.transport.time_budget import TimeBudget
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.produce.validation import parse_batches
 from millstream_server.broker.replicas.appends import Append
@@ -21,6 +20,7 @@ from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.storage.log.log import Log
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata

@@ -20,7 +20,6 @@ from kio.schema.sync_group.v0.request import SyncGroupRequestAssignment
 from msgspec import structs
 from structlog.testing import capture_logs
 
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
@@ -35,6 +34,7 @@ from millstream_server.kafka.protocol.messages import (
 )
 from millstream_server.kafka.protocol.route import Route
 from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
 from tests.fakes.time_budget import ManualBudget
 from tests.fakes.waiting import until

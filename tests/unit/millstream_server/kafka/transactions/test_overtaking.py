@@ -5,7 +5,6 @@ import asyncio
 from kio.schema.end_txn.v1 import EndTxnRequest
 from kio.schema.heartbeat.v0 import HeartbeatRequest
 
-from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import by_tasks
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.server import KafkaServer
@@ -14,6 +13,7 @@ from millstream_server.kafka.protocol.messages import end_txn, heartbeat
 from millstream_server.kafka.protocol.route import Route
 from millstream_server.kafka.transactions.overtaking import Overtaking
 from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.waiting import until
 

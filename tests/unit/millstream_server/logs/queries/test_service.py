@@ -11,7 +11,6 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from millstream.transport.server_call import ServerCall
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as pb
@@ -21,6 +20,7 @@ from millstream_protocol.v1 import partition_search_service_pb2_grpc as leader_g
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.server_call import ServerCall
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config

@@ -22,11 +22,11 @@ from millstream.transport.frames import (
     settings_frame,
     window_update,
 )
-from millstream.transport.server import Server
-from millstream.transport.strangers import STALLED
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.pending_logins import STALLED
+from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.console import Console
 from millstream_server.runtime.web.console_origins import ConsoleOrigins
 from millstream_server.runtime.web.front import WebFront

@@ -27,13 +27,13 @@ from millstream.transport.frames import (
 )
 from millstream.transport.header_fields import FieldDecoder, encode_fields
 from millstream.transport.messages import prefix
-from millstream.transport.server import Server
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import LOOPBACK, Authority
 from tests.fakes.raw_http2 import RawClient

@@ -6,12 +6,22 @@ from typing import Any, cast
 
 import grpc
 
-from millstream.transport.client_tasks import start_client_task
 from millstream.transport.frames import MAX_CONCURRENT_STREAMS, ErrorCode, settings_frame
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
-from millstream.transport.server_connection import GRPC_TYPE, ServerConnection, checked_fields
-from millstream.transport.strangers import CLOSED, STALLED, Anonymous, PendingLogin, PendingLogins
 from millstream.transport.stream import Stream
+from millstream_server.runtime.transport.client_tasks import start_client_task
+from millstream_server.runtime.transport.pending_logins import (
+    CLOSED,
+    STALLED,
+    Anonymous,
+    PendingLogin,
+    PendingLogins,
+)
+from millstream_server.runtime.transport.server_connection import (
+    GRPC_TYPE,
+    ServerConnection,
+    checked_fields,
+)
 
 # The concurrent streams of a stranger. Its client queues further calls until the login.
 _STREAMS_MAX = 8

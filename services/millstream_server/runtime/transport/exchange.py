@@ -8,10 +8,10 @@ from typing import Any, Protocol
 
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
-from millstream.transport.server_call import FindHandler
-from millstream.transport.strangers import Anonymous, PendingLogins
-from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
+from millstream_server.runtime.transport.pending_logins import Anonymous, PendingLogins
+from millstream_server.runtime.transport.server_call import FindHandler
+from millstream_server.runtime.transport.time_budget import Share
 
 
 @dataclass(frozen=True, slots=True)

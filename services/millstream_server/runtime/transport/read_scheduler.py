@@ -7,8 +7,8 @@ builds larger batches, and the server's memory does not grow with the load.
 import asyncio
 from collections.abc import Callable
 
-from millstream.transport.time_budget import Share
 from millstream.transport.windows import ConnectionWindow
+from millstream_server.runtime.transport.time_budget import Share
 
 #: The most bytes in one read while the server is behind, unless a large message is arriving.
 SMALL_READ_BYTES = 16 * 1024

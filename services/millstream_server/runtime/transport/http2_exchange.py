@@ -3,14 +3,14 @@
 import asyncio
 from collections.abc import Callable
 
-from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Connection
-from millstream.transport.exchange import HttpHandler, Request
 from millstream.transport.frames import FIRST_FRAME_MAX, header_frames
 from millstream.transport.header_fields import Fields, encode_fields
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.stream import Stream
-from millstream.transport.time_budget import Share
+from millstream_server.runtime.transport.client_tasks import start_client_task
+from millstream_server.runtime.transport.exchange import HttpHandler, Request
+from millstream_server.runtime.transport.time_budget import Share
 
 
 class Http2Exchange:

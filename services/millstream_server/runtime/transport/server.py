@@ -8,20 +8,20 @@ from typing import Any
 
 import grpc
 
-from millstream.transport.certificate_expiry import EXPIRED, CertificateExpiry
 from millstream.transport.connection import Limits
-from millstream.transport.exchange import Accepted, HttpHandler, Web
-from millstream.transport.listener import Listener, TlsContext
-from millstream.transport.lobby import ConnectionLimiter
-from millstream.transport.opening import VersionDetector
-from millstream.transport.peers import identity_of
-from millstream.transport.screened_connection import ScreenedConnection
 from millstream.transport.serial_thread import SerialThread
-from millstream.transport.server_call import Handler, Priority, PriorityOf
-from millstream.transport.server_connection import OnFailed, ServerConnection
-from millstream.transport.strangers import PendingLogins, Screen
-from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
+from millstream_server.runtime.transport.certificate_expiry import EXPIRED, CertificateExpiry
+from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
+from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Web
+from millstream_server.runtime.transport.listener import Listener, TlsContext
+from millstream_server.runtime.transport.peers import identity_of
+from millstream_server.runtime.transport.pending_logins import PendingLogins, Screen
+from millstream_server.runtime.transport.screened_connection import ScreenedConnection
+from millstream_server.runtime.transport.server_call import Handler, Priority, PriorityOf
+from millstream_server.runtime.transport.server_connection import OnFailed, ServerConnection
+from millstream_server.runtime.transport.time_budget import TimeBudget
+from millstream_server.runtime.transport.version_detector import VersionDetector
 
 #: Selects certificates by their names, which have the keys of gRPC's auth context.
 CertificateFilter = Callable[[Mapping[str, Iterable[bytes]]], bool]

@@ -8,11 +8,11 @@ import grpc
 import pytest
 
 from millstream.transport import Channel
-from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import DATA, END_HEADERS, HEADERS, frame
 from millstream.transport.messages import prefix
-from millstream.transport.server import Server
-from millstream.transport.server_call import Priority
+from millstream_server.runtime.transport.forwarding import CLIENT
+from millstream_server.runtime.transport.server import Server
+from millstream_server.runtime.transport.server_call import Priority
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.time_budget import ManualBudget
 from tests.fakes.waiting import until

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from millstream.transport.header_fields import Fields
-from millstream.transport.lobby import ConnectionLimiter
-from millstream.transport.peers import address_of
-from millstream.transport.server_call import FindHandler, Handler
+from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
+from millstream_server.runtime.transport.peers import address_of
+from millstream_server.runtime.transport.server_call import FindHandler, Handler
 
 # After this time, a stranger accepts no more requests. Its client reconnects when it has one.
 _LIFETIME_S = 30.0

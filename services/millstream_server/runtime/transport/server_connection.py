@@ -8,8 +8,6 @@ from typing import cast
 import grpc
 
 from millstream.transport.connection import FRAME_BYTES_MAX, Connection, Limits
-from millstream.transport.exchange import Accepted, HttpHandler, Request
-from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import (
     FIRST_FRAME_MAX,
     INITIAL_WINDOW_SIZE,
@@ -35,16 +33,23 @@ from millstream.transport.header_fields import (
     read_timeout,
     status_fields,
 )
-from millstream.transport.http2_exchange import Http2Exchange
-from millstream.transport.intake import SMALL_READ_BYTES, ReadScheduler
 from millstream.transport.messages import FirstMessageReader, MessageReader
-from millstream.transport.peers import address_of, identity_of
 from millstream.transport.serial_thread import SerialThread
-from millstream.transport.server_call import FindHandler, Priority, PriorityOf, ServerCall
-from millstream.transport.strangers import Anonymous
 from millstream.transport.stream import Stream
-from millstream.transport.time_budget import Share, TimeBudget
 from millstream.transport.windows import HeldBytes
+from millstream_server.runtime.transport.exchange import Accepted, HttpHandler, Request
+from millstream_server.runtime.transport.forwarding import CLIENT
+from millstream_server.runtime.transport.http2_exchange import Http2Exchange
+from millstream_server.runtime.transport.peers import address_of, identity_of
+from millstream_server.runtime.transport.pending_logins import Anonymous
+from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES, ReadScheduler
+from millstream_server.runtime.transport.server_call import (
+    FindHandler,
+    Priority,
+    PriorityOf,
+    ServerCall,
+)
+from millstream_server.runtime.transport.time_budget import Share, TimeBudget
 
 # How long a new client has to send its first frames.
 _GREETING_S = 10.0

@@ -5,8 +5,8 @@ import weakref
 
 import pytest
 
-from millstream.transport.client_tasks import start_client_task
-from millstream.transport.time_budget import TimeBudget
+from millstream_server.runtime.transport.client_tasks import start_client_task
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 
 class Request:

@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from millstream.transport.client_tasks import (
+from millstream_server.runtime.transport.client_tasks import (
     start_client_task,
     start_subtask,
     time_is_up,

@@ -9,9 +9,9 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import TypeVar
 
-from millstream.transport.lobby import ConnectionLimiter
-from millstream.transport.peers import address_of
 from millstream.transport.resolver import split_address
+from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
+from millstream_server.runtime.transport.peers import address_of
 
 _log = logging.getLogger(__name__)
 #: Returns the TLS context for a new connection.

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from millstream.transport.frames import ErrorCode
-from millstream.transport.server_call import ServerCall
-from millstream.transport.time_budget import TimeBudget
+from millstream_server.runtime.transport.server_call import ServerCall
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 
 class Calls:

@@ -9,7 +9,7 @@ import grpc
 import pytest
 from hpack import Encoder
 
-from millstream.transport import Channel, Limits, connection, server_connection
+from millstream.transport import Channel, Limits, connection
 from millstream.transport.frames import (
     ACK,
     CONTINUATION,
@@ -31,7 +31,8 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
-from millstream.transport.server import Server
+from millstream_server.runtime.transport import server_connection
+from millstream_server.runtime.transport.server import Server
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.waiting import LIMIT_S, until
 

@@ -10,10 +10,12 @@ from contextlib import AsyncExitStack, suppress
 import grpc
 import pytest
 
-from millstream.transport import Channel, lobby, strangers
+from millstream.transport import Channel
 from millstream.transport.frames import GOAWAY, SETTINGS, ErrorCode
-from millstream.transport.server import Server
-from millstream.transport.strangers import STALLED, Anonymous
+from millstream_server.runtime.transport import connection_limiter as lobby
+from millstream_server.runtime.transport import pending_logins as strangers
+from millstream_server.runtime.transport.pending_logins import STALLED, Anonymous
+from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.raw_http2 import RawClient
@@ -126,7 +128,9 @@ async def test_a_stranger_is_closed_after_its_lifetime_and_its_client_reconnects
 
 async def test_a_login_that_outlasts_the_lifetime_still_gets_its_call(port, monkeypatch):
     monkeypatch.setattr(strangers, "_LIFETIME_S", LIFETIME_S)
-    monkeypatch.setattr("millstream.transport.server_connection._LAST_STREAMS_S", 0.0)
+    monkeypatch.setattr(
+        "millstream_server.runtime.transport.server_connection._LAST_STREAMS_S", 0.0
+    )
     await port.start()
     port.verified.clear()
     channel = await port.channel()

@@ -10,12 +10,16 @@ from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
 
-from millstream.transport.client_tasks import start_client_task, time_is_up, yield_time_slice
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
-from millstream.transport.time_budget import Share
 from millstream.transport.tracebacks import without_tracebacks
+from millstream_server.runtime.transport.client_tasks import (
+    start_client_task,
+    time_is_up,
+    yield_time_slice,
+)
+from millstream_server.runtime.transport.time_budget import Share
 
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode

@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable, Iterable
 from typing import cast
 
-from millstream.transport.exchange import Accepted
-from millstream.transport.strangers import PendingLogin, PendingLogins
+from millstream_server.runtime.transport.exchange import Accepted
+from millstream_server.runtime.transport.pending_logins import PendingLogin, PendingLogins
 
 _FIRST_BYTES_S = 10.0
 _READ_BYTES = 1024

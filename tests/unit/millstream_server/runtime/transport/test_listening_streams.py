@@ -24,7 +24,7 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
-from millstream.transport.server import Server
+from millstream_server.runtime.transport.server import Server
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.waiting import until
 

@@ -6,8 +6,8 @@ from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, TypeVar
 
-from millstream.transport.time_budget import Share
 from millstream.transport.tracebacks import without_tracebacks
+from millstream_server.runtime.transport.time_budget import Share
 
 _Result = TypeVar("_Result")
 _share: ContextVar[Share | None] = ContextVar("share", default=None)

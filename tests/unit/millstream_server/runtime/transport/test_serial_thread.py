@@ -8,7 +8,7 @@ import grpc
 from millstream.transport import Limits
 from millstream.transport.messages import gunzip
 from millstream.transport.serial_thread import SerialThread
-from millstream.transport.server import Server
+from millstream_server.runtime.transport.server import Server
 
 
 async def test_the_work_of_a_cancelled_caller_finishes_before_the_next_begins():
