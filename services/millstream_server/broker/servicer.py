@@ -19,13 +19,13 @@ from millstream_protocol.v1 import partition_search_service_pb2 as partition_sea
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.fetch.fetch_stream import FetchStream
+from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
-from millstream_server.logs.queries.partition_search import PartitionSearch
 from millstream_server.logs.queries.scope import ENTRIES_MAX
 from millstream_server.logs.queries.service import Searching
 from millstream_server.runtime.rpc.access import (

@@ -38,7 +38,7 @@ from millstream_server.broker.replicas.runs import (
 )
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
-from millstream_server.storage.log.spans import FileRange, Span
+from millstream_server.storage.log.chunks import FileRange, Span
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run

@@ -6,11 +6,11 @@ from typing import Any, TypeVar
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.cluster.node_calls import unless_fenced
-from millstream_server.logs.queries.partition_search import PartitionSearch
 from millstream_server.logs.queries.position import PartitionRange
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller

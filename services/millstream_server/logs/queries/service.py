@@ -7,12 +7,12 @@ from collections.abc import AsyncGenerator
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory
-from millstream_server.logs.queries.partition_search import PartitionSearch
 from millstream_server.logs.queries.position import Position
 from millstream_server.logs.queries.request import check_query, starting_position
 from millstream_server.logs.queries.scanning.workers import Workers

@@ -23,6 +23,7 @@ from millstream_server.storage.checkpoints.folder_checkpoints import (
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
 from millstream_server.storage.log.append_times import AppendTimes
+from millstream_server.storage.log.chunks import FileRange, Span, SpanFinder
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
 from millstream_server.storage.log.log_reader import LogReader
@@ -30,7 +31,6 @@ from millstream_server.storage.log.log_retention import LogRetention
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.recent import BatchesByOffset, join_recent
-from millstream_server.storage.log.spans import FileRange, Span, SpanFinder
 from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch

@@ -10,7 +10,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.storage.log.spans import FileRange, Span
+from millstream_server.storage.log.chunks import FileRange, Span
 from millstream_server.storage.model.errors import StorageError
 
 # Unless the newest hits come first, a search scans its whole range anyway. Larger spans then mean
