@@ -193,19 +193,19 @@ crash-embedded: setup ## Kill a single node with kill -9 while producing: ROUNDS
 
 .PHONY: restart
 restart: setup ## Measure startup after kill -9 with a small and a large log: MEGABYTES
-	@$(BIN)/python -m tools.campaigns.restart
+	@$(BIN)/python -m tools.benchmarks.restart
 
 .PHONY: retention
 retention: setup ## Measure how fast retention frees disk space: SECONDS MEGABYTES
-	@$(BIN)/python -m tools.campaigns.retention
+	@$(BIN)/python -m tools.benchmarks.retention
 
 .PHONY: idle
 idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
-	@$(BIN)/python -m tools.campaigns.idle
+	@$(BIN)/python -m tools.benchmarks.idle
 
 .PHONY: partitions
 partitions: setup ## Measure startup, recovery and idle cost with many partitions: PARTITIONS SECONDS
-	@$(BIN)/python -m tools.campaigns.partitions
+	@$(BIN)/python -m tools.benchmarks.partitions
 
 .PHONY: raft-crash
 raft-crash: setup ## Simulate a power failure at every file operation of a voter: ROUNDS SEED
@@ -225,19 +225,19 @@ rolling-restart: setup ## Restart every node in turn under load, with brokers th
 
 .PHONY: backlog
 backlog: setup ## Measure the latency of new records while consumers read old records: MEGABYTES READERS RATE SECONDS ROUNDS MODE
-	@$(BIN)/python -m tools.campaigns.backlog
+	@$(BIN)/python -m tools.benchmarks.backlog
 
 .PHONY: compaction
 compaction: setup ## Measure the speed of compaction and its effect on new records: MEGABYTES KEYS RATE SECONDS ROUNDS
-	@$(BIN)/python -m tools.campaigns.compaction
+	@$(BIN)/python -m tools.benchmarks.compaction
 
 .PHONY: failover
 failover: setup ## Measure failover after the loss of the controller, a broker or a coordinator: ROUNDS KINDS
-	@$(BIN)/python -m tools.campaigns.failover
+	@$(BIN)/python -m tools.benchmarks.failover
 
 .PHONY: vanish
 vanish: setup ## Measure how soon nodes and clients reconnect to a machine that vanished and has returned: SECONDS
-	@$(BIN)/python -m tools.campaigns.vanish
+	@$(BIN)/python -m tools.benchmarks.vanish
 
 .PHONY: kafka-failover
 kafka-failover: setup ## Check Kafka's clients for losses and pauses when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
@@ -261,11 +261,11 @@ processing: setup ## Check that Producer.process handles each record exactly onc
 
 .PHONY: takeover
 takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
-	@$(BIN)/python -m tools.campaigns.takeover
+	@$(BIN)/python -m tools.benchmarks.takeover
 
 .PHONY: raft-bench
 raft-bench: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ROUNDS SECONDS PARTITIONS
-	@$(BIN)/python -m tools.campaigns.raft.bench
+	@$(BIN)/python -m tools.benchmarks.raft.bench
 
 .PHONY: raft-fuzz
 raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DROP PLANT STOCK

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,7 @@ from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import group_coordinator_service_pb2_grpc as group_grpc
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import metadata_service_pb2_grpc as metadata_grpc
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 TIMEOUT_S = 20
 TIMESTAMP_MS = 1_700_000_000_000

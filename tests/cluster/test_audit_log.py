@@ -5,8 +5,8 @@ import json
 import pytest
 
 from millstream import Admin, MillstreamError, NewTopic, Producer, TopicPartition
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.replicated import wait_until
-from tools.embedded_node import EmbeddedNode
 
 
 def test_each_administrative_call_is_one_line_with_names(shared_node: EmbeddedNode) -> None:

@@ -10,8 +10,8 @@ from millstream.record import CODEC_NUMBERS, compress, encode_records
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import metadata_service_pb2 as metadata
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.plain_client import PlainClient, encode, parsed, reason_name
-from tools.embedded_node import EmbeddedNode
 from tools.figures import rss_megabytes
 
 UNKNOWN_ID = bytes(range(16))

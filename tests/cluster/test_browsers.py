@@ -18,8 +18,8 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2, metadata_service_pb2
 from tests.cluster.chromium import Chromium
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.manual import ROOT
-from tools.embedded_node import EmbeddedNode
 
 BUF = str(Path(sys.executable).with_name("buf"))
 FAILURE = "document.querySelector('.failed')?.textContent"

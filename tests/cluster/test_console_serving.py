@@ -12,8 +12,8 @@ import pytest
 from millstream.testing import Cluster
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.chromium import Chromium
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.security.test_up_secure import up
-from tools.embedded_node import EmbeddedNode
 
 # These names resolve to this machine, as they would after DNS rebinding.
 RESOLVER = (

@@ -6,9 +6,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.shell import curl, run_curl
 from tests.programs import installed, node_with
-from tools.embedded_node import EmbeddedNode
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -19,6 +19,7 @@ from millstream import (
     TopicPartition,
 )
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.replicated import (
     TOPIC,
     Writer,
@@ -29,7 +30,6 @@ from tests.cluster.replicated import (
     wait_until,
 )
 from tests.programs import installed
-from tools.embedded_node import EmbeddedNode
 
 DISK_MB = 96
 VALUE = b"x" * 50_000

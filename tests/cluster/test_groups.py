@@ -25,6 +25,7 @@ from millstream import (
     TopicPartition,
     UnknownMemberError,
 )
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.group_readers import (
     OPTIONS,
     AsyncReader,
@@ -33,7 +34,6 @@ from tests.cluster.group_readers import (
     Reader,
     Writer,
 )
-from tools.embedded_node import EmbeddedNode
 
 # Time for a member to join and to get its first records.
 _JOINED_MS = 20_000

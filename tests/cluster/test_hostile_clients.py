@@ -15,9 +15,9 @@ from millstream.v1 import record_pb2 as record
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import raft_pb2 as raft
 from millstream_server.local_cluster.readiness import is_ready
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.plain_client import PlainClient, encode, reason_name, refusal_of
 from tests.cluster.replicated import wait_until
-from tools.embedded_node import EmbeddedNode
 from tools.figures import rss_megabytes
 
 MIB = 1024 * 1024

@@ -12,8 +12,8 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer
 from millstream_server.local_cluster import ReservedPorts
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.certificate_authority import Authority, node_name
-from tools.embedded_node import EmbeddedNode
 
 pytestmark = pytest.mark.skipif(not socket.has_ipv6, reason="this machine has no IPv6")
 CLUSTER_ID = "six"

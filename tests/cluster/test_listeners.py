@@ -12,12 +12,12 @@ from millstream import Admin, Consumer, NewTopic, Producer, search
 from millstream.testing import Cluster
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.machines.network import run_story
 from tests.cluster.port_mappings import PortMappings
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.reading import until
 from tests.programs import installed
-from tools.embedded_node import EmbeddedNode
 
 pytestmark = pytest.mark.slow
 

@@ -19,9 +19,9 @@ from millstream_raft.storage.vote import decode_vote
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready
+from tests.cluster.metadata_calls import LINEARIZABLE
+from tests.cluster.quorum_faults import Quorum
 from tests.cluster.replicated import wait_until
-from tools.campaigns.raft.metadata_calls import LINEARIZABLE
-from tools.campaigns.raft.quorum_faults import Quorum
 
 pytestmark = pytest.mark.slow
 

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from millstream import ClientClosedError, Consumer, Producer, PurgedError, TopicPartition
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.group_readers import Writer
-from tools.embedded_node import EmbeddedNode
 
 PARTITIONS = 3
 

@@ -9,8 +9,8 @@ from prometheus_client import CollectorRegistry
 
 from millstream.testing import Cluster
 from millstream_server.runtime.monitoring.admin_server import AdminServer
+from tests.cluster.rejected_requests import REQUEST_BYTES, SETTINGS, prepare_kinds
 from tests.fakes.traced_memory import start_tracing
-from tools.campaigns.overload.rejected_requests import REQUEST_BYTES, SETTINGS, prepare_kinds
 
 
 async def falls_below(bytes_max: int) -> bool:

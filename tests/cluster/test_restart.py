@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 TOPIC = "kept"
 

@@ -10,7 +10,7 @@ from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import broker_service_pb2_grpc as broker_grpc
 from millstream.v1 import record_pb2
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 Headers = list[tuple[str, bytes | None]]
 RECORD_BYTES_MAX = 1024 * 1024

@@ -4,7 +4,7 @@ import pytest
 from kafka import KafkaConsumer
 from kafka.structs import OffsetAndMetadata
 
-import tools.kafka_suites.plugins.kafka_python_corrections  # noqa: F401
+import tests.kafka.clients.kafka_python_corrections  # noqa: F401
 from millstream import (
     Admin,
     InvalidCommitOffsetError,

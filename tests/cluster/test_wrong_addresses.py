@@ -8,8 +8,8 @@ import pytest
 
 from millstream import Admin, NewTopic
 from millstream_server.runtime.network.ports import ReservedPorts
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.replicated import wait_until
-from tools.embedded_node import EmbeddedNode
 
 pytestmark = pytest.mark.slow
 

@@ -19,12 +19,12 @@ from typing import Any
 
 from millstream import Admin
 from millstream_server.local_cluster import ReservedPorts
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
-from tools.embedded_node import EmbeddedNode
 
 RELEASED = Path(__file__).parent / "released"
 NAMES = sorted(path.name for path in RELEASED.iterdir())

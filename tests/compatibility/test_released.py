@@ -15,13 +15,13 @@ from millstream import (
     Producer,
     TopicPartition,
 )
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_transactions
 from tests.compatibility.surface import describe, missing
-from tools.embedded_node import EmbeddedNode
 
 released = pytest.mark.parametrize("name", NAMES)
 CENTURY_MS = 100 * 365 * 86_400_000

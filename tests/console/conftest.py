@@ -6,9 +6,9 @@ import subprocess
 import pytest
 from playwright.sync_api import expect
 
+from tests.console.browser import chromium
 from tests.console.pages import SOURCE, TIMEOUT_MS, address_of
 from tests.programs import installed
-from tools.browser import chromium
 
 _REPORT_VIOLATIONS = """
 addEventListener("securitypolicyviolation", (event) =>

@@ -5,7 +5,7 @@ import datetime
 import importlib
 
 from tests.fakes.kafka_client import KafkaClient
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS, fields_of
+from tests.kafka.schemas import NEWEST_VERSIONS, fields_of
 
 TOPIC, BROKER = 2, 4
 _EMPTY = {"string": "", "bool": False, "uuid": None, "timedelta_i32": datetime.timedelta(0)}

@@ -3,7 +3,7 @@
 from datetime import timedelta
 
 from tests.fakes.kafka_admin import KafkaAdmin
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
+from tests.kafka.schemas import NEWEST_VERSIONS
 
 # A subscription to the topic "logs", and an assignment of its partition 1.
 SUBSCRIPTION = b"\0\0" + b"\0\0\0\1\0\4logs" + b"\xff" * 4

@@ -7,7 +7,7 @@ import uuid
 
 from kio.schema.errors import ErrorCode
 
-from tools.generators.kafka_messages.schemas import FIXED, NEWEST_VERSIONS, fields_of
+from tests.kafka.schemas import FIXED, NEWEST_VERSIONS, fields_of
 
 MODULES = {
     name: importlib.import_module(f"millstream_server.kafka.protocol.messages.{name}")

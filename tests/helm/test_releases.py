@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.helm.control_plane import control_plane, kubectl, wait_until
-from tools.checks.rendering import CHART, CheckError, helm, render_chart, value_set
+from tests.helm.rendering import CHART, CheckError, helm, render_chart, value_set
 
 NODES = "statefulset/millstream-node"
 TOPIC = "provisioning.topics[0].name=logs"

@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 
 @contextmanager

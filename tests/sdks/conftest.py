@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.certificate_authority import Authority
 from tests.programs import skip_or_fail
 from tests.sdks import raw_log
@@ -25,7 +26,6 @@ from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.restores import empty_the_cluster, restore_a_backup
 from tests.sdks.table import table
-from tools.embedded_node import EmbeddedNode
 
 _SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 

@@ -4,9 +4,9 @@ import shutil
 from typing import NamedTuple
 
 from millstream import Producer, TopicPartition
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.sdks.driver import Driver, poll_until, record
 from tests.sdks.outages import frozen
-from tools.embedded_node import EmbeddedNode
 
 NEW = [b"new %d" % number for number in range(10)]
 

@@ -8,7 +8,7 @@ import pytest
 from millstream_server.local_cluster.formatting import format_data_folder
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.file_permissions import permission_warnings
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from millstream import Consumer, MillstreamError, Producer, TopicPartition
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import integer, print_result, progress
 
 TOPIC = "crash"

@@ -21,6 +21,7 @@ from typing import Any
 
 from millstream import Admin, Consumer, MillstreamError, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.checker.replicas import compare
 from tests.cluster.damages import (
     CHANGES,
     LOG_FILES,
@@ -38,7 +39,6 @@ from tests.cluster.replicated import (
     wait_in_sync,
     wait_until,
 )
-from tools.campaigns.faults.replicas import compare
 from tools.figures import integer, print_result, progress
 
 PARTITIONS = 6

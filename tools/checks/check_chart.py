@@ -15,10 +15,8 @@ import yaml
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.node_name import NodeName, named_node
 from tests.cluster.kubelet.certificates import requested_certificates
-from tools.checks.drift import differences
-from tools.checks.object_schemas import check_schemas
-from tools.checks.pod_rules import check_pods
-from tools.checks.rendering import (
+from tests.helm.pod_rules import check_pods
+from tests.helm.rendering import (
     CHART,
     DEPLOY,
     KUBERNETES_VERSION,
@@ -31,6 +29,8 @@ from tools.checks.rendering import (
     render_chart,
     render_kustomization,
 )
+from tools.checks.drift import differences
+from tools.checks.object_schemas import check_schemas
 
 _TLS = "tls.enabled=true,tls.existingSecret=millstream-tls"
 # A Kustomize folder, its additional components, and the values that describe the same cluster.

@@ -11,9 +11,8 @@ from pathlib import Path
 import yaml
 
 from millstream_server.node.config_sources import load_config
-from tools.checks.object_schemas import check_schemas
-from tools.checks.pod_rules import check_pods
-from tools.checks.rendering import (
+from tests.helm.pod_rules import check_pods
+from tests.helm.rendering import (
     DEPLOY,
     KUSTOMIZE,
     ROOT,
@@ -23,6 +22,7 @@ from tools.checks.rendering import (
     documents,
     render_kustomization,
 )
+from tools.checks.object_schemas import check_schemas
 
 BASE = KUSTOMIZE / "base"
 SHIPPER = DEPLOY / "shippers" / "otel-collector"

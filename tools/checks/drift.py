@@ -9,8 +9,8 @@ from typing import Any
 import yaml
 
 from tests.cluster.kubelet.manifests import read_manifests
-from tools.checks.pod_rules import containers_of, started
-from tools.checks.rendering import Objects
+from tests.helm.pod_rules import containers_of, started
+from tests.helm.rendering import Objects
 
 # Labels and annotations that describe a Helm release.
 _OF_A_RELEASE = {

@@ -13,7 +13,7 @@ from typing import Any
 import jsonschema
 import pydantic
 
-from tools.checks.rendering import CheckError, NotInstalledError, Objects
+from tests.helm.rendering import CheckError, NotInstalledError, Objects
 
 KUBERNETES_VERSIONS = ("1.28", "1.33", "1.37")
 # The modules with the models that are generated from the custom resource definitions.

@@ -24,7 +24,7 @@ from typing import Any
 
 import millstream
 from millstream_server.local_cluster import ReservedPorts
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import print_result, progress
 from tools.shippers.recipes import RECIPES
 from tools.shippers.shipper import Search, Shipper

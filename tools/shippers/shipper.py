@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from millstream_server.local_cluster.process import spawn
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.shippers.lines import Line
 from tools.shippers.recipes import Recipe
 from tools.shippers.sources import SERVICE, PodFiles

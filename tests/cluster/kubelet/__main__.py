@@ -24,7 +24,7 @@ from tests.cluster.kubelet.manifests import Manifests, read_manifests, secret_so
 from tests.cluster.kubelet.sandbox import Loopback, Namespaces, Network
 from tests.cluster.kubelet.story import SHIPPER_PASSWORD, UPGRADED_PARTITIONS, Entrance, Story
 from tests.cluster.kubelet.volumes import Volumes
-from tools.checks.rendering import DEPLOY, KUSTOMIZE, NAMESPACE, render_chart, value_set
+from tests.helm.rendering import DEPLOY, KUSTOMIZE, NAMESPACE, render_chart, value_set
 
 _TLS_INSTRUCTIONS = KUSTOMIZE / "overlays" / "prod-3-tls" / "kustomization.yaml"
 

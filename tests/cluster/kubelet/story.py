@@ -9,6 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
+from tests.checker.clients.notes import read_notes
 from tests.checker.history import Outcome
 from tests.checker.judge import judge
 from tests.cluster.kubelet.applications import application, python
@@ -16,7 +17,6 @@ from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
 from tests.cluster.kubelet.manifests import Manifests, Pod, StatefulSet
 from tests.cluster.kubelet.volumes import Volumes
-from tools.campaigns.faults.notes import read_notes
 
 TOPIC, PARTITIONS = "orders", 6
 # The value of num.partitions after the upgrade.
@@ -274,7 +274,7 @@ class Story:
         options |= {"topics": f"{TOPIC}/{PARTITIONS}", "properties": str(self._properties)}
         words = [str(self._notes), name, entrance.grpc]
         words += [f"{key}={value}" for key, value in options.items()]
-        command = python("tools.campaigns.faults.client", role, *words)
+        command = python("tests.checker.clients.client", role, *words)
         self._kubelet.create(
             application(name, command, {}, outside=entrance.outside), restarts=False
         )

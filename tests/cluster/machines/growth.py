@@ -25,7 +25,7 @@ from tests.cluster.machines.network import Machines
 from tests.cluster.manual import ROOT, Example, examples
 from tests.cluster.replicated import wait_until
 from tests.compatibility.stored import check_topic, read_commits
-from tools.campaigns.kafka.traffic import CLIENTS, PARTITIONS, Traffic
+from tests.kafka.traffic import CLIENTS, PARTITIONS, Traffic
 
 ADDRESSES = {1: "10.0.0.1", 2: "10.0.0.2", 3: "10.0.0.3"}
 LOCAL = "127.0.0.1:9092"

@@ -15,7 +15,7 @@ from kafka.admin import ConfigResource
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 from kafka.errors import KafkaError
 
-import tools.kafka_suites.plugins.kafka_python_corrections  # noqa: F401
+import tests.kafka.clients.kafka_python_corrections  # noqa: F401
 from tests.kafka.clients.client import TIMEOUT_S, Client
 from tests.kafka.clients.keywords import (
     READING,

@@ -8,7 +8,7 @@ import pytest
 
 from millstream_server.node.config import NodeConfig
 from tests.cluster.kubelet.manifests import read_manifests
-from tools.checks.rendering import NAMESPACE, CheckError, render_chart
+from tests.helm.rendering import NAMESPACE, CheckError, render_chart
 
 TLS = "tls.enabled=true,tls.existingSecret=keys"
 AUTH = f"{TLS},auth.enabled=true,auth.adminTokenSecret=admin"

@@ -10,8 +10,8 @@ import yaml
 
 from tests.cluster.kubelet.certificates import requested_certificates
 from tests.cluster.kubelet.manifests import read_manifests, secret_sources
-from tools.checks.pod_rules import check_pods, containers_of, started
-from tools.checks.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render_chart, value_set
+from tests.helm.pod_rules import check_pods, containers_of, started
+from tests.helm.rendering import CHART, DEPLOY, ROOT, CheckError, helm, render_chart, value_set
 
 AUTH = "auth.enabled=true,auth.adminTokenSecret=admin"
 BALANCED = "external.enabled=true,external.loadBalancer.domain=example.com"

@@ -15,10 +15,10 @@ import time
 
 from playwright.sync_api import Error as BrowserError
 
+from tests.console.browser import chromium
 from tools.benchmarks.console import first_picture, live_tail
 from tools.benchmarks.console.cluster import filled_node
 from tools.benchmarks.console.report import Report
-from tools.browser import chromium
 from tools.figures import integer, print_result
 
 _PARTS = ("size", "small", "large", "tail")

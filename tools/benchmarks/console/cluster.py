@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from millstream import AsyncAdmin, NewTopic, Producer, TopicPartition
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.benchmarks.search.lines import Lines
-from tools.embedded_node import EmbeddedNode
 from tools.figures import progress
 
 _TOPIC_PARTITIONS = 10

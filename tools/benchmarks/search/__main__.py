@@ -23,12 +23,12 @@ from pathlib import Path
 from typing import Any
 
 from millstream import Admin, NewTopic, search
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.benchmarks.search.latency import IDLE, producer_latencies_s
 from tools.benchmarks.search.lines import FIELD_FILTER, FIELD_QUERY, RARE_LITERAL, Lines
 from tools.benchmarks.search.loading import copied_to, send, send_as_kafka
 from tools.benchmarks.search.report import Report, WrongHitsError
 from tools.benchmarks.search.scaling import measure_scaling
-from tools.embedded_node import EmbeddedNode
 from tools.figures import integer, print_result, progress, selection
 
 _MEGABYTES_MIN = 50

@@ -4,9 +4,9 @@ from itertools import product
 from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer, search
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.benchmarks.search.lines import Lines
 from tools.benchmarks.search.report import Report, WrongHitsError
-from tools.embedded_node import EmbeddedNode
 from tools.figures import cpu_seconds, progress
 
 _PARTITIONS = (20, 200, 2000)

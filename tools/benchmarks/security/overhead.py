@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from millstream_server.local_cluster import LocalCluster
+from tests.security.many_rules import restricted_token
 from tests.security.secured import secure_settings
 from tools.benchmarks.bench import CONSUME, PRODUCE, Bench, medians
-from tools.benchmarks.security.rules import restricted_token
 from tools.figures import progress
 
 _REPLICAS = 3

@@ -13,10 +13,10 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.fakes.certificate_authority import Authority
 from tests.security.secured import secure_settings
 from tests.security.stranger_traffic import endless_client_hello, grpc_traffic, kafka_traffic
-from tools.embedded_node import EmbeddedNode
 from tools.figures import cpu_seconds, progress
 
 _CONNECTIONS = 100

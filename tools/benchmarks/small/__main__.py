@@ -23,12 +23,12 @@ import time
 from pathlib import Path
 
 from millstream_server.local_cluster.supervisor import ClusterStartError
+from tests.cluster.request_cost.versions import BenchmarkError, unpack
 from tools.benchmarks.peers.install import NotInstalledError
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.peers.servers.peer import StartError
 from tools.benchmarks.small import calls, connections, cpu, pipe
 from tools.benchmarks.small.comparison import Comparison
-from tools.benchmarks.small.versions import BenchmarkError, unpack
 from tools.figures import integer, print_result, progress
 
 _RELEASE = "27fb9a8"

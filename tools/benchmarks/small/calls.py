@@ -12,17 +12,17 @@ from pathlib import Path
 from statistics import fmean
 
 from millstream_server.local_cluster import LocalCluster
-from tools.benchmarks.small import counted_node
-from tools.benchmarks.small.comparison import Comparison
-from tools.benchmarks.small.counted_node import FUNCTIONS_FILE, RUNNING, TOTAL, open_state
-from tools.benchmarks.small.single_records import SingleRecords, run, single_records
-from tools.benchmarks.small.versions import (
+from tests.cluster.request_cost import counted_node
+from tests.cluster.request_cost.counted_node import FUNCTIONS_FILE, RUNNING, TOTAL, open_state
+from tests.cluster.request_cost.single_records import SingleRecords, run, single_records
+from tests.cluster.request_cost.versions import (
     PARTITIONS,
     BenchmarkError,
     Version,
     broker_pids,
     create_topic,
 )
+from tools.benchmarks.small.comparison import Comparison
 
 TOPIC = "counted"
 _RATE = 100

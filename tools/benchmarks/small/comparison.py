@@ -6,7 +6,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any, TypeVar
 
-from tools.benchmarks.small.versions import CHECKOUT, Version
+from tests.cluster.request_cost.versions import CHECKOUT, Version
 from tools.benchmarks.tables import ABSENT, cell, markdown, number
 from tools.figures import progress
 

@@ -13,10 +13,15 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from millstream import Consumer, TopicPartition
 from millstream_server.local_cluster import LocalCluster
+from tests.cluster.request_cost.versions import (
+    PARTITIONS,
+    BenchmarkError,
+    broker_pids,
+    create_topic,
+)
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.small.comparison import KAFKA, Comparison
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, Sender, send_for
-from tools.benchmarks.small.versions import PARTITIONS, BenchmarkError, broker_pids, create_topic
 from tools.figures import cpu_seconds, progress
 
 _CONNECTIONS = 200

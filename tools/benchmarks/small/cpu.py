@@ -4,10 +4,10 @@ import time
 from contextlib import AsyncExitStack, ExitStack
 
 from millstream_server.local_cluster import LocalCluster
+from tests.cluster.request_cost.single_records import SingleRecords, run, single_records
+from tests.cluster.request_cost.versions import broker_pids, create_topic
 from tools.benchmarks.client import percentiles
 from tools.benchmarks.small.comparison import Comparison
-from tools.benchmarks.small.single_records import SingleRecords, run, single_records
-from tools.benchmarks.small.versions import broker_pids, create_topic
 from tools.figures import cpu_seconds
 
 _RATE = 250

@@ -6,10 +6,10 @@ from contextlib import ExitStack
 
 from millstream import Producer
 from millstream_server.local_cluster import LocalCluster
+from tests.cluster.request_cost.versions import PARTITIONS, BenchmarkError, Version, create_topic
 from tools.benchmarks.records import make_records
 from tools.benchmarks.search.lines import Lines
 from tools.benchmarks.small.comparison import Comparison
-from tools.benchmarks.small.versions import PARTITIONS, BenchmarkError, Version, create_topic
 
 _CHUNK_RECORDS = 5000
 _READ_BYTES = 1 << 20

@@ -14,10 +14,10 @@ from millstream.record import build_batch, encode_records
 from millstream.transport import frames
 from millstream.transport.header_fields import encode_fields
 from millstream.v1.broker_service_pb2 import ProduceResponse
+from tests.cluster.request_cost.single_records import VALUE
+from tests.cluster.request_cost.versions import BenchmarkError
 from tests.fakes.broker_node import produce_request
 from tests.fakes.kafka_batches import Sent, kafka_batch
-from tools.benchmarks.small.single_records import VALUE
-from tools.benchmarks.small.versions import BenchmarkError
 from tools.campaigns.overload.kafka_load import encode_partition, encode_request
 
 _TIMEOUT_S = 30

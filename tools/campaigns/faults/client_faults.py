@@ -13,8 +13,8 @@ from millstream import (
     Producer,
     TopicPartition,
 )
+from tests.checker.clients.notes import PLAIN, Notes
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
-from tools.campaigns.faults.notes import PLAIN, Notes
 from tools.campaigns.faults.world import REPLICAS, World
 
 _PRODUCING = ("writer", "transactor", "processor")

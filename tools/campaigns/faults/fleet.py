@@ -67,7 +67,7 @@ class Fleet:
         """Start a new process for a client, with a new identity and no memory of earlier runs."""
         one = self._clients[name]
         one.starts += 1
-        command = [sys.executable, "-m", "tools.campaigns.faults.client", one.role]
+        command = [sys.executable, "-m", "tests.checker.clients.client", one.role]
         command += [str(self.folder / "notes"), f"{name}.{one.starts}", self.servers]
         command += [f"{key}={value}" for key, value in one.options.items()]
         one.process = NodeProcess(command, self.folder / f"{name}.log", outlive_parent=False)

@@ -1,7 +1,7 @@
 """Reads the state that transactions leave behind. The functions raise MillstreamError."""
 
 from millstream import Admin, OffsetSpec, TopicPartition
-from tools.campaigns.faults.notes import Notes
+from tests.checker.clients.notes import Notes
 from tools.campaigns.faults.world import INPUT, PROCESSORS, World
 
 

@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from tests.checker.clients.notes import Key, read_notes
 from tests.checker.edn import export
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge, lost_places
 from tests.checker.lag import Lag, realtime_lags
+from tests.checker.replicas import compare
 from tests.checker.versions import Anomaly
-from tools.campaigns.faults.notes import Key, read_notes
-from tools.campaigns.faults.replicas import compare
 from tools.campaigns.faults.world import FSYNC, FSYNC_TOPICS, LEADER_ONLY, LeaderLoss, World
 
 if TYPE_CHECKING:

@@ -18,11 +18,11 @@ from random import Random
 from millstream import Admin, MillstreamError, NewTopic, TopicAlreadyExistsError
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.readiness import is_ready
+from tests.checker.clients.notes import Key
 from tools.campaigns.faults import scrapes
 from tools.campaigns.faults.disks import Disk
 from tools.campaigns.faults.fleet import Fleet
 from tools.campaigns.faults.links import CLIENT, LOOPBACK, Link, LinkRule
-from tools.campaigns.faults.notes import Key
 from tools.campaigns.faults.proxied import ProxiedCluster
 
 # One topic for each durability guarantee. The page-cache topic is replaced during a run.

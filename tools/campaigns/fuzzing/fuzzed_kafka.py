@@ -14,7 +14,7 @@ from millstream_server.storage.batches.converted_batches import to_columnar
 from tests.fakes.kafka_batches import Sent, changed, kafka_batch, read_by_sdk, taken_in
 from tests.fakes.kafka_client import encoded_request
 from tests.fakes.kafka_messages import MODULES, RandomMessages
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 _ROUTES = Routes(
     DirectRoute(module.API, lambda: None, Operation.NONE, always(), nothing_to_deny)

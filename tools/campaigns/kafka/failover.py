@@ -24,8 +24,8 @@ from typing import Any
 
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster import LocalCluster
-from tools.campaigns.failover import spread
-from tools.campaigns.kafka.traffic import CLIENTS, PARTITIONS, Traffic
+from tests.kafka.traffic import CLIENTS, PARTITIONS, Traffic
+from tools.benchmarks.failover import spread
 from tools.figures import integer, print_result, progress
 
 _REPLICAS = 3

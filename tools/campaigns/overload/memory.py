@@ -13,7 +13,8 @@ from typing import Any
 from millstream import Admin, NewTopic
 from millstream.transport import Channel
 from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, LOGS_PATH
-from tools.campaigns.overload.rejected_requests import (
+from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.rejected_requests import (
     SETTINGS,
     export,
     grpc_call,
@@ -21,7 +22,6 @@ from tools.campaigns.overload.rejected_requests import (
     prepare_kinds,
 )
 from tools.campaigns.overload.sender import TOPIC
-from tools.embedded_node import EmbeddedNode
 from tools.figures import integer, progress, rss_megabytes
 
 _KEPT_MEGABYTES_MAX = 40

@@ -12,9 +12,9 @@ import confluent_kafka
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster import ReservedPorts
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.scraping import samples
 from tools.campaigns.overload.sender import READ_TOPIC, TOPIC, Target, line
-from tools.embedded_node import EmbeddedNode
 from tools.figures import rss_megabytes
 
 _LINE = re.compile(rb"<(\S+) (\d+)>")

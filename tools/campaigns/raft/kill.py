@@ -34,6 +34,7 @@ from typing import Any
 
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.supervisor import serve_command
+from tests.cluster.quorum_faults import SNAPSHOT_ENTRIES, Quorum
 from tools.campaigns.raft.change_faults import ChangeFaults
 from tools.campaigns.raft.members import Members
 from tools.campaigns.raft.metadata_load import LAST_READERS, Findings, MetadataLoad
@@ -46,7 +47,6 @@ from tools.campaigns.raft.quorum_damage import (
     Outcome,
     VoterDamage,
 )
-from tools.campaigns.raft.quorum_faults import SNAPSHOT_ENTRIES, Quorum
 from tools.figures import integer, print_result, progress
 
 LEADER, VOTER, ALL, PAUSE, BRIEF = "leader", "voter", "all", "pause", "brief pause"

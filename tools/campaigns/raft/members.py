@@ -17,7 +17,7 @@ from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grp
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import DATA_FOLDER
 from millstream_server.local_cluster.process import child_environment
-from tools.campaigns.raft.metadata_calls import CHANNEL_OPTIONS
+from tests.cluster.metadata_calls import CHANNEL_OPTIONS
 
 Report = controller.DescribeQuorumResponse
 Request = Callable[[AsyncAdmin], Awaitable[None]]

@@ -17,6 +17,7 @@ from typing import Any
 
 from millstream import MillstreamError
 from millstream.v1 import metadata_service_pb2 as pb
+from tests.cluster.metadata_calls import LINEARIZABLE, MetadataCalls, Outcome
 from tests.linearizability.history import (
     Action,
     CompareAndSet,
@@ -25,7 +26,6 @@ from tests.linearizability.history import (
     Value,
     Write,
 )
-from tools.campaigns.raft.metadata_calls import LINEARIZABLE, MetadataCalls, Outcome
 
 REGISTERS = 3
 LIVES = 2

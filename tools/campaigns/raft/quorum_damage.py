@@ -16,7 +16,7 @@ from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grp
 from millstream_raft.storage.vote import decode_vote
 from millstream_server.local_cluster import NodePlan
 from millstream_server.local_cluster.readiness import is_ready
-from tools.campaigns.raft.quorum_faults import POLL_S, READY_TIMEOUT_S, Quorum
+from tests.cluster.quorum_faults import POLL_S, READY_TIMEOUT_S, Quorum
 
 _REFUSAL = "the node cannot run"
 _LOSS = "lost entries that it had acknowledged"

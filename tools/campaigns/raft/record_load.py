@@ -16,10 +16,10 @@ from millstream import (
     TopicAlreadyExistsError,
     TopicPartition,
 )
+from tests.checker.clients.notes import Notes, read_notes
 from tests.checker.history import Outcome
 from tests.checker.judge import judge
 from tools.campaigns.faults.fleet import Fleet
-from tools.campaigns.faults.notes import Notes, read_notes
 
 _TOPIC, _GROUP = "records", "readers"
 _PARTITIONS = [TopicPartition(_TOPIC, number) for number in range(3)]

@@ -7,7 +7,7 @@ from pathlib import Path
 from kio.schema.errors import ErrorCode
 from kio.schema.index import api_key_map
 
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
+from tests.kafka.schemas import NEWEST_VERSIONS
 from tools.generators.kafka_messages.source import NOTE, Module
 
 ROOT = Path(__file__).parents[3]

@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 
 from playwright.sync_api import Browser, Page, ViewportSize
 
-from tools.browser import chromium
+from tests.console.browser import chromium
 from tools.figures import progress
 from tools.generators.screenshots.scene import Scene, running_scene
 

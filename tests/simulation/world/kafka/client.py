@@ -10,12 +10,12 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from tests.fakes.kafka_client import decoded_response, encoded_request
+from tests.kafka.schemas import NEWEST_VERSIONS
 from tests.simulation.world.group_history import Place
 from tests.simulation.world.kafka.port import KAFKA_PORT, SimCarrier
 from tests.simulation.world.kafka.requests import OLD_VERSIONS, build_request
 from tests.simulation.world.process import Process
 from tests.simulation.world.world import World
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
 
 REQUEST_TIMEOUT_S = 3.0
 _BACKOFF_S = 0.1

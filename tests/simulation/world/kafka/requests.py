@@ -6,7 +6,7 @@ from functools import cache
 from typing import Any
 
 from tests.fakes.kafka_admin import request_type
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS, fields_of
+from tests.kafka.schemas import NEWEST_VERSIONS, fields_of
 
 # About the versions of Kafka 2.3: topics by name, no tagged fields, one group per request.
 OLD_VERSIONS = NEWEST_VERSIONS | {

@@ -12,7 +12,7 @@ from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import fetch, metadata
 from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.kafka_messages import MODULES, RandomMessages
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 every_request = pytest.mark.parametrize("name", MODULES)
 

@@ -9,7 +9,7 @@ from millstream.testing import Cluster
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_groups import KafkaGroup
 from tests.fakes.kafka_messages import RandomMessages
-from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS, versions
+from tests.kafka.schemas import NEWEST_VERSIONS, versions
 
 _EACH = 60
 _NAMES = ("", "1", "logs", "logs", "größe", "long" * 100, "__consumer_offsets")

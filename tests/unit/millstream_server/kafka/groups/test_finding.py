@@ -13,7 +13,7 @@ from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.callers import Caller
 from tests.fakes.coordinator_node import CoordinatorCluster
 from tests.fakes.kafka_groups import ASSIGNMENT, KafkaGroup
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 
 @pytest.mark.parametrize("version", versions("find_coordinator"))

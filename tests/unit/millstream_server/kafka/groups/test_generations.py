@@ -3,7 +3,7 @@
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from kio.schema.errors import ErrorCode
 
 from millstream import Consumer, InvalidRequestError, TopicPartition
 from tests.fakes.kafka_groups import ASSIGNMENT, SUBSCRIPTION, KafkaGroup
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 
 @pytest.mark.parametrize("version", versions("join_group"))

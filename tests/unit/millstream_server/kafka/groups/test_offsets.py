@@ -11,7 +11,7 @@ from millstream import (
     Producer,
     TopicPartition,
 )
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 PLACE = TopicPartition("logs", 0)
 

@@ -11,7 +11,7 @@ from millstream.v1.group_coordinator_service_pb2_grpc import GroupCoordinatorSer
 from millstream.v1.transaction_service_pb2_grpc import TransactionServiceStub
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.reading import until
-from tools.generators.kafka_messages.schemas import versions
+from tests.kafka.schemas import versions
 
 
 class Transactional:

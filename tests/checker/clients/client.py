@@ -1,6 +1,6 @@
 """A client process of the fault campaign.
 
-    python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
+    python -m tests.checker.clients.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
 
 Roles:
 
@@ -36,9 +36,9 @@ from millstream import (
     RebalanceListener,
     TopicPartition,
 )
-from tools.campaigns.faults.notes import IDEMPOTENT, PLAIN, Notes
-from tools.campaigns.faults.role import Client
-from tools.campaigns.faults.transactional_clients import Processor, Transactor
+from tests.checker.clients.notes import IDEMPOTENT, PLAIN, Notes
+from tests.checker.clients.role import Client
+from tests.checker.clients.transactional_clients import Processor, Transactor
 
 _TICK_S = 0.025
 _OUTSTANDING_MAX = 2_000

@@ -6,7 +6,7 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.record.batch import BROKER_BYTES, broker_head, build_batch, frame
-from tools.campaigns.faults.replicas import compare
+from tests.checker.replicas import compare
 
 TOPIC = bytes(range(16))
 

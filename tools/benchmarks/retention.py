@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import integer, print_result, progress
 
 _VALUE = b"x" * 10_000

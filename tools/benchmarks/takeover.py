@@ -21,7 +21,7 @@ import grpc
 from millstream import Admin, NewTopic
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
-from tools.campaigns.failover import GROUPS, Failover, spread
+from tools.benchmarks.failover import GROUPS, Failover, spread
 from tools.figures import integer, print_result, progress
 
 _TOPIC = "committed"

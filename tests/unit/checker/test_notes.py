@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.checker.clients.notes import Reading, read_notes
 from tests.checker.history import Outcome
 from tests.checker.judge import judge
-from tools.campaigns.faults.notes import Reading, read_notes
 
 K = ("t", 0)
 

@@ -15,7 +15,7 @@ from tests.cluster.kubelet.manifests import (
     read_manifests,
     secret_sources,
 )
-from tools.checks.rendering import NAMESPACE, CheckError, Objects
+from tests.helm.rendering import NAMESPACE, CheckError, Objects
 
 _HOST_ADDRESS = "192.0.2.1"
 # The time needed beyond shutdown.timeout.ms for the process to exit.

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from millstream import AsyncProducer
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import (
     cpu_seconds,
     integer,

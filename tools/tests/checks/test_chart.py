@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.helm.rendering import CheckError, render_chart
 from tools.checks.drift import differences
 from tools.checks.object_schemas import check_schemas
-from tools.checks.rendering import CheckError, render_chart
 
 
 def broker_of(objects):

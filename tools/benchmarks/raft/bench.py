@@ -23,7 +23,7 @@ from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
-from tools.campaigns.raft.voter import CLUSTER_ID
+from tools.benchmarks.raft.voter import CLUSTER_ID
 from tools.figures import ROOT, cpu_seconds, integer, print_result, progress
 
 _PARTITIONS_PER_TOPIC = 1_000
@@ -61,7 +61,7 @@ class VoterProcess:
         self._process = await asyncio.create_subprocess_exec(
             sys.executable,
             "-m",
-            "tools.campaigns.raft.voter",
+            "tools.benchmarks.raft.voter",
             *self._arguments,
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,

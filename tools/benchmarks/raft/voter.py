@@ -1,6 +1,6 @@
 """A metadata node process that takes commands as JSON lines on stdin, for ``make raft-bench``.
 
-Usage: python -m tools.campaigns.raft.voter FOLDER NODE_ID ADDRESS,ADDRESS,…
+Usage: python -m tools.benchmarks.raft.voter FOLDER NODE_ID ADDRESS,ADDRESS,…
 
 It runs the production service on its own port, and adds timing to the Raft thread's driver and the
 state machine. Each response is one line on stdout.

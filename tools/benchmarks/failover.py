@@ -33,7 +33,7 @@ from millstream.v1 import metadata_service_pb2 as pb
 from millstream.v1 import metadata_service_pb2_grpc as pb_grpc
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from millstream_server.local_cluster.readiness import is_ready
-from tools.campaigns.raft.metadata_calls import MetadataCalls
+from tests.cluster.metadata_calls import MetadataCalls
 from tools.figures import integer, print_result, progress
 
 _TOPIC = "failover"

@@ -4,7 +4,7 @@ from itertools import islice
 
 import pytest
 
-from tools.campaigns.kafka.traffic import Traffic
+from tests.kafka.traffic import Traffic
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from millstream import Producer
-from tools.embedded_node import EmbeddedNode
+from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import integer, print_result, progress
 
 _VALUE = b"x" * 10_000

@@ -8,10 +8,10 @@ import sys
 import pytest
 
 from tests.cluster.released import unpack_release
+from tests.cluster.request_cost.versions import BenchmarkError
 from tools.benchmarks.console.report import Report
 from tools.benchmarks.peers.table import advantages, rivals
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
-from tools.benchmarks.small.versions import BenchmarkError
 from tools.benchmarks.transactions.report import verdicts
 from tools.figures import ROOT
 

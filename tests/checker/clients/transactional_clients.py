@@ -9,9 +9,9 @@ from random import Random
 from typing import Any
 
 from millstream import Consumer, ConsumerRecord, MillstreamError, Producer, TopicPartition
+from tests.checker.clients.notes import IDEMPOTENT, Notes
+from tests.checker.clients.role import Client, partitions_of
 from tests.checker.history import Outcome
-from tools.campaigns.faults.notes import IDEMPOTENT, Notes
-from tools.campaigns.faults.role import Client, partitions_of
 
 _RECORDS_MAX = 8
 # The longest pause between transactions, and between the two halves of one.

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from millstream import AsyncConsumer, AsyncProducer, TopicPartition
 from millstream.transport.event_loop import new_event_loop
-from tools.benchmarks.small.versions import PARTITIONS, BenchmarkError
+from tests.cluster.request_cost.versions import PARTITIONS, BenchmarkError
 
 VALUE = b"x" * 100
 _TIMEOUT_S = 60

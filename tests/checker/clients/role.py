@@ -6,7 +6,7 @@ from typing import Any
 
 from millstream import TopicPartition
 from millstream_server.cli.invocation.properties import read_properties_file
-from tools.campaigns.faults.notes import Notes
+from tests.checker.clients.notes import Notes
 
 
 class Flags:

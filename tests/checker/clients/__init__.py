@@ -1,0 +1,1 @@
+"""Client processes that record what they send and read, for the checker."""

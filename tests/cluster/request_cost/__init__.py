@@ -1,0 +1,1 @@
+"""Counts the Python calls that brokers execute for a request."""

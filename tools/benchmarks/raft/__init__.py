@@ -1,0 +1,1 @@
+"""Benchmarks a metadata quorum without brokers."""
