@@ -62,7 +62,7 @@ def test_the_console_loads_and_calls_its_node_without_a_warning(node, chromium, 
     assert set(chromium.run(PROTOCOLS)) == {"http/1.1 200"}
     assert chromium.run(LIST_TOPICS % "{}")[0] == 200
     lines = node.log_path.read_text()[logged:]
-    assert "connection refused" not in lines
+    assert "connection rejected" not in lines
     assert '"audit"' not in lines
 
 

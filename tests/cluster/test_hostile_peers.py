@@ -115,7 +115,7 @@ def test_a_hello_to_or_from_somebody_else(target: QuorumTarget, wrong: str) -> N
         "receiver": hello(caller, caller),
         "no voter": hello(4, leader.node_id),
     }[wrong]
-    with target.told(leader, "peer refused"):
+    with target.told(leader, "peer rejected"):
         code, _ = send(target, caller, [greeting])
     assert code == "PERMISSION_DENIED"
 

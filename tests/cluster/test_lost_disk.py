@@ -123,8 +123,8 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     assert done.returncode == 0, done.stderr
     quorum.restart(lost.name)
     quorum.wait_ready()
-    assert "raft voter does not vote until its log is complete" in said(lost)
-    assert "raft voter has a complete log and votes" in said(lost)
+    assert "Raft voter does not vote until it has caught up" in said(lost)
+    assert "Raft voter has caught up and resumes voting" in said(lost)
 
     # The node's vote and disk count again: it forms a quorum with any other voter.
     known = {*before, "meanwhile"}
@@ -183,7 +183,7 @@ def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> 
     assert f"voter {cut.node_id} lost entries that it had acknowledged" in said(cut)
     quorum.restart(cut.name)
     quorum.wait_ready()
-    assert "raft voter has a complete log and votes" in said(cut)
+    assert "Raft voter has caught up and resumes voting" in said(cut)
     create(quorum, "after")
     assert "after" in topics(cut)
 

@@ -331,7 +331,7 @@ class RaftServicer:
         # A voter never closes its stream itself, so the connection was lost or a message was too
         # large. gRPC does not reveal which.
         _log.info(
-            "connection from a metadata node ended",
+            "connection from a metadata node closed",
             peer_id=sender,
             reason="connection lost or message too large",
         )

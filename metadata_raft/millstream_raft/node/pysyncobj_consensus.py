@@ -335,7 +335,7 @@ class PySyncObjConsensus:
         self._connect()
         if members.committed != before.committed:
             _log.info(
-                "metadata quorum has new members",
+                "metadata quorum membership changed",
                 node_id=self._node_id,
                 voters=self.committed_membership.voters,
                 learners=self.committed_membership.learners,
@@ -450,11 +450,11 @@ class PySyncObjConsensus:
     def _take_status(self, status: ConsensusStatus) -> None:
         if status.non_voting_until != self.status().non_voting_until:
             _log.warning(
-                "raft voter does not vote until its log is complete"
+                "Raft voter does not vote until it has caught up"
                 if status.non_voting_until
-                else "raft voter has a complete log and votes",
+                else "Raft voter has caught up and resumes voting",
                 node_id=self._node_id,
-                silent_until=status.non_voting_until,
+                non_voting_until=status.non_voting_until,
                 commit_index=status.commit_index,
             )
         self._status = status

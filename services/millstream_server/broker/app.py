@@ -175,7 +175,7 @@ class BrokerApp:
             if str(error) != self._epoch_trouble:
                 self._epoch_trouble = str(error)
                 _log.error(
-                    "the broker serves nothing until its disk takes the node epoch",
+                    "cannot store the node epoch, so the broker serves no partitions",
                     reason=str(error),
                     action=_ACTIONS.get(error.reason, "repair the disk, then restart the node"),
                 )
@@ -273,11 +273,13 @@ class BrokerApp:
         """Wait until this node's replicas have rejoined their ISRs after the start, or until the
         timeout. Replicas that fall behind later are ignored."""
         left = await self._wait_for_partitions(
-            still_copying, timeout_ms, "replicas have to copy first"
+            still_copying, timeout_ms, "waiting for replicas to rejoin the ISR"
         )
         if left:
             _log.warning(
-                "ready, though replicas still copy", partition_count=left, waited_ms=timeout_ms
+                "ready before all replicas have rejoined the ISR",
+                partition_count=left,
+                waited_ms=timeout_ms,
             )
 
     async def wait_until_spared(self, timeout_ms: int) -> None:
@@ -286,11 +288,11 @@ class BrokerApp:
         if not self._tasks or not self._cluster.in_session():
             return
         left = await self._wait_for_partitions(
-            short_without, timeout_ms, "others have to copy first"
+            short_without, timeout_ms, "waiting for other replicas to join the ISR before stopping"
         )
         if left:
             _log.warning(
-                "stopping, though partitions are left with too few replicas in sync",
+                "stopping although partitions will have too few in-sync replicas",
                 partition_count=left,
                 waited_ms=timeout_ms,
             )
@@ -345,7 +347,7 @@ class BrokerApp:
             async with asyncio.timeout(timeout_s):
                 await self._upkeep.answered()
         if self._tasks and not await self._cluster.drain(timeout_ms=self._config.drain_timeout_ms):
-            _log.warning("stopping, though not all leaders moved to other brokers")
+            _log.warning("stopping before all leaderships were transferred")
         self._servicer.end_streams()
         self._leader.stop()
         for unsubscribe in self._unsubscribe:

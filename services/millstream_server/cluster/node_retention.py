@@ -92,7 +92,7 @@ class NodeRetention:
         _log.warning(
             "a lower default retention is not applied, because it would delete data",
             setting=name,
-            own_value=format_limit(name, configured),
+            configured=format_limit(name, configured),
             applied=format_limit(name, applied),
             action=action,
         )

@@ -133,7 +133,7 @@ class CoordinatorApp:
         await asyncio.gather(self.shards.drain(), self.transactions.shards.drain())
         if self._unsubscribe:
             if not await self._cluster.drain(timeout_ms=self._config.shards.stop_timeout_ms):
-                _log.warning("stopping before all groups were handed over")
+                _log.warning("stopping before all groups moved to other coordinators")
             for unsubscribe in self._unsubscribe:
                 unsubscribe()
             self._unsubscribe = []

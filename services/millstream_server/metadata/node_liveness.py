@@ -368,7 +368,7 @@ class NodeLiveness:
                     self._idle_checked_ms = self._clock.monotonic_ms()
                     await self.expire_request_sessions()
             except ServiceError as error:  # retried in the next round
-                _log.info("ending expired sessions failed, retrying", reason=str(error))
+                _log.info("fencing nodes with expired sessions failed, retrying", reason=str(error))
 
     async def _confirm_suspicion(self, node_id: int, node_epoch: int, *, stopped: bool) -> None:
         while self._controller.is_active and self.sessions.is_suspected(node_id, node_epoch):

@@ -38,7 +38,7 @@ def run_node(
     configure_logging(config.log_format, config.log_level, node_id=config.node_id)
     if unread_variables:
         _log.warning(
-            "ignoring environment variables that match no configuration key",
+            "ignoring environment variables that match no setting",
             variables=sorted(unread_variables),
         )
     for problem in permission_warnings(config):

@@ -85,7 +85,10 @@ class LogReports:
                     self._damaged.clear()
                     self._recovered.clear()
                     continue
-                _log.info("state of logs not reported to the controller yet", reason=str(error))
+                _log.info(
+                    "reporting the state of logs to the controller failed, retrying",
+                    reason=str(error),
+                )
                 await asyncio.sleep(delay_s)
                 delay_s = min(2 * delay_s, _RETRY_MAX_S)
                 self._wake.set()

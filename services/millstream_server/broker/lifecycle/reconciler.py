@@ -277,7 +277,9 @@ class Reconciler:
             self._upkeep, partial(self._context.directory.set_aside_log, *key, damaged=True)
         )
         del self._damage_met[key]
-        _log.warning("damaged log set aside, copying from the leader", **self._log_fields(key))
+        _log.warning(
+            "corrupt log moved aside, replicating from the leader", **self._log_fields(key)
+        )
         return await self._open(topic, state)
 
     def _may_truncate(self, key: _Key, state: PartitionState) -> bool:
@@ -300,7 +302,7 @@ class Reconciler:
         error = str(replica.log.failure or "no corruption was detected since the broker started")
         log = await run_job(self._upkeep, partial(self._context.directory.cut_damaged_log, *key))
         _log.error(
-            "damaged log cut by an operator's order, what was behind the damage is lost",
+            "corrupt log truncated at an operator's request, later records are lost",
             **self._log_fields(key),
             reason=error,
             start_offset=log.start_offset,
@@ -452,11 +454,15 @@ class Reconciler:
             except StorageError as error:
                 if not known:
                     _log.error(
-                        "log of a deleted topic not set aside", topic=topic.name, reason=str(error)
+                        "cannot move the log of a deleted topic to the trash",
+                        topic=topic.name,
+                        reason=str(error),
                     )
                 self._undeleted[topic.topic_id] = topic
                 continue
-            _log.info("log of a deleted topic set aside", topic=topic.name, partition=number)
+            _log.info(
+                "log of a deleted topic moved to the trash", topic=topic.name, partition=number
+            )
         if self._context.directory.offline_reason is not None:
             self._context.disk.go_offline(self._context.directory.offline_reason)
         if topic.name not in self.image.topic_ids:  # otherwise a new topic already has this name
@@ -481,7 +487,7 @@ class Reconciler:
         self._orphans_reported = True
         for topic_id, number in self.orphans():
             _log.warning(
-                "log without metadata is kept, not served",
+                "log of an unknown partition is kept but not served",
                 topic_id=topic_id.hex(),
                 partition=number,
             )

@@ -104,7 +104,7 @@ class Upkeep:
                 try:
                     more = await run_job(self._thread, context.directory.trash.free_some)
                 except StorageError as error:
-                    _log.error("deleted files are still on the disk", reason=str(error))
+                    _log.error("removing deleted files failed", reason=str(error))
             took_ms = context.clock.monotonic_ms() - began_ms
             await asyncio.sleep((took_ms + 1 if more else context.config.upkeep_interval_ms) / 1000)
 

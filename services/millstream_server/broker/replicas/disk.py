@@ -132,9 +132,9 @@ class Disk:
             return
         facts = {"free_bytes": usage[1], "total_bytes": usage[0]}
         if self._room.is_low:
-            _log.warning("disk is nearly full, appends are refused", **facts)
+            _log.warning("disk is nearly full, rejecting appends", **facts)
         else:
-            _log.info("disk has room again, appends are taken", **facts)
+            _log.info("disk has free space again, accepting appends", **facts)
 
     @property
     def refuses(self) -> bool:
@@ -152,7 +152,7 @@ class Disk:
         now_ms = self._clock.monotonic_ms()
         if isinstance(error, DiskFullError):
             if self._room.note_full(str(error), now_ms):
-                _log.warning("disk is full, appends are refused", reason=str(error))
+                _log.warning("disk is full, rejecting appends", reason=str(error))
             return True
         if isinstance(error, DiskRefusedError):
             self._room.note_refused(now_ms)

@@ -43,9 +43,9 @@ def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int
         if first_ms == _NONE:
             continue
         if first_ms < _SECONDS_MAX:
-            return "timestamps are seconds where milliseconds belong, or no times"
+            return "timestamps are too small to be in milliseconds"
         if last_ms > now_ms + _AHEAD_MS_MAX:
-            return "timestamps lie in the future"
+            return "timestamps are in the future"
         if 0 <= retention_ms < now_ms - first_ms:
             return "timestamps are older than retention.ms"
     return ""

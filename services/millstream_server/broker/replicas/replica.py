@@ -248,7 +248,7 @@ class Replica:
         """Warn once about timestamps that would make lookups by time return surprising results."""
         self._doubted = True
         _log.warning(
-            f"{doubt}; the records are kept by the time of their append",
+            f"{doubt}; retention uses the append time of the records",
             topic=self.state.topic,
             partition=self.state.number,
             offset=offset,

@@ -314,7 +314,7 @@ class FollowedPartition:
             runs = take_frames(frames, self._end, self._newest_epoch)
         except MalformedAppendError as error:
             _log.info(
-                "records from the leader do not fit, asking again",
+                "invalid records from the leader, fetching again",
                 **self._log_fields(),
                 reason=str(error),
             )
@@ -361,7 +361,7 @@ class FollowedPartition:
                 self._storage_failed(error)
                 return
             except ServiceError as error:  # the disk is full
-                _log.debug("copying waits", **self._log_fields(), reason=error.message)
+                _log.debug("replication paused", **self._log_fields(), reason=error.message)
                 self._begin_later(_FAILURE_RETRY_S)
                 return
             self._runs.popleft()
@@ -448,7 +448,7 @@ class FollowedPartition:
         soon = reason in _EPOCH_REASONS
         if not soon:
             why = f"{reason}: {push.message}"
-            _log.info("leader gives no records yet", **self._log_fields(), reason=why)
+            _log.info("fetching from the leader failed, retrying", **self._log_fields(), reason=why)
             self._begin_later(_FAILURE_RETRY_S)
             return
         delay_s = min(_EPOCH_RETRY_S * 2**self._rejections, _EPOCH_RETRY_S_MAX)
@@ -531,12 +531,12 @@ class FollowedPartition:
             end = self._log.end_offset
             if error is None and end != before:
                 _log.info(
-                    "log cut to agree with the leader"
+                    "log truncated to match the leader"
                     if end < before
-                    else "log begins again where the leader's records begin",
+                    else "log reset to the leader's log start offset",
                     **self._log_fields(),
                     end_offset=end,
-                    end_offset_before=before,
+                    previous_end_offset=before,
                 )
             if not self._ended(generation, error):
                 self.phase = Phase.RESTING

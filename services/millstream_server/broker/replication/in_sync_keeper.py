@@ -180,9 +180,7 @@ class InSyncKeeper:
                 request, timeout_ms=self._config.in_sync_timeout_ms
             )
         except ServiceError as error:
-            _log.info(
-                "in-sync replicas not changed yet", partition_count=len(batch), reason=str(error)
-            )
+            _log.info("ISR change request failed", partition_count=len(batch), reason=str(error))
             for proposal in batch:
                 self._failed(proposal, definite=error.reason in _DEFINITE)
             return
@@ -197,12 +195,12 @@ class InSyncKeeper:
             if result is None:
                 self._failed(proposal, definite=False)
             elif result.reason:
-                _log.info("in-sync replicas not changed", **fields, reason=result.reason)
+                _log.info(
+                    "ISR change not confirmed by the controller", **fields, reason=result.reason
+                )
                 self._failed(proposal, definite=result.reason not in _UNDECIDED)
             else:
-                _log.info(
-                    "in-sync replicas changed", **fields, replica_ids=sorted(proposal.members)
-                )
+                _log.info("ISR changed", **fields, replica_ids=sorted(proposal.members))
                 self._hold(proposal)  # an earlier proposal may still be in doubt
 
     def _encode(self, proposal: _Proposal) -> pb.InSyncProposal:

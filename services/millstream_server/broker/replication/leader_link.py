@@ -156,13 +156,13 @@ class LeaderLink:
                     # IP address. Only a new connection resolves the name again.
                     self._close_connection(self.leader_id)
             except Exception as error:  # noqa: BLE001 - a bad response must not stop replication
-                _log.exception("copying from a leader failed", leader_id=self.leader_id)
+                _log.exception("replication from a leader failed", leader_id=self.leader_id)
                 reason = type(error).__name__
             if self._connected:
                 delay_s = _RETRY_FIRST_S
-                _log.info("connection to a leader ended", leader_id=self.leader_id, reason=reason)
+                _log.info("connection to a leader closed", leader_id=self.leader_id, reason=reason)
             else:
-                _log.debug("leader not reached", leader_id=self.leader_id, reason=reason)
+                _log.debug("leader is unreachable", leader_id=self.leader_id, reason=reason)
             self._disconnect()
             await asyncio.sleep(delay_s * (0.5 + self._random.random()))
             delay_s = min(delay_s * 2, _RETRY_MAX_S)

@@ -132,13 +132,13 @@ class NodeSessionClient:
         if error.reason in _SESSION_OVER:
             if error.reason == Reason.STALE_NODE_EPOCH:
                 self.refusal = None
-                _log.info("session with the controller ended", reason=str(error))
+                _log.info("session with the controller lost", reason=str(error))
             else:
                 self.refusal = error
-                _log.warning("the controller refuses this node", reason=str(error))
+                _log.warning("the controller rejected this node", reason=str(error))
             self._lose_session()
         elif error.reason != Reason.NOT_CONTROLLER:
-            _log.info("connection to the controller ended", reason=str(error))
+            _log.info("connection to the controller closed", reason=str(error))
 
     def _lose_session(self) -> None:
         was_in_session = self._lease.lose()
@@ -277,10 +277,10 @@ class NodeSessionClient:
         limit_ms = self._config.session_timeout_ms // 2
         if stuck_ms is None or stuck_ms() <= limit_ms:
             return
-        _log.error("the disk hangs: no heartbeats are sent until it works", stuck_ms=stuck_ms())
+        _log.error("disk is stalled, suspending heartbeats", stalled_ms=stuck_ms())
         while stuck_ms() > limit_ms:  # noqa: ASYNC110 - there is no event for it
             await asyncio.sleep(_DISK_POLL_S)
-        _log.info("the disk works again: heartbeats are sent")
+        _log.info("disk has recovered, resuming heartbeats")
 
     def _registration_message(self) -> pb.Registration:
         return pb.Registration(

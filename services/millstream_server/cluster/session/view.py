@@ -200,7 +200,7 @@ class ClusterView:
                 _log.warning("draining did not finish in time", timeout_ms=timeout_ms)
                 return False
             if not session.in_session():
-                _log.warning("not drained: no session with a controller")
+                _log.warning("cannot drain without a session with the controller")
                 return False
             await asyncio.sleep(_POLL_S)
         return True

@@ -54,7 +54,7 @@ class RejectionLog:
             return
         self._logged.add(line)
         _log.warning(
-            "refused a Kafka client as member of a group",
+            "rejected a Kafka group member",
             reason=error.message,
             group=shortened(group_id),
             client_id=shortened(call.client_id),

@@ -119,7 +119,7 @@ class CoordinatorFinder:
 def _rejected(keys: Sequence[str], code: ErrorCode, why: str, call: Call) -> list[Coordinator]:
     """Log the reason too, because most clients show only the name of the code."""
     _log.warning(
-        "refused to find a coordinator for a Kafka client",
+        "rejected a Kafka client's FindCoordinator request",
         reason=why,
         client_id=shortened(call.client_id),
         host=call.host,

@@ -255,7 +255,7 @@ class Producing:
         elif refusal.reason in _FINAL and refusal.reason not in self._logged_reasons:
             self._logged_reasons.add(refusal.reason)
             host = pending.exchange.call.host
-            _log.warning("refused a Kafka producer's batch", reason=refusal.message, host=host)
+            _log.warning("rejected a Kafka producer's batch", reason=refusal.message, host=host)
 
     def _respond(self, pending: _Pending) -> None:
         self._budget.give_back(pending.exchange.request_bytes)

@@ -77,7 +77,7 @@ class RefusedPeers:
         """Report a connection that was rejected, or closed because of its input."""
         self._counter.labels("connection").inc()
         if self._connections.admits((client_host(peer), reason)):
-            _log.warning("connection refused", peer=peer, reason=reason)
+            _log.warning("connection rejected", peer=peer, reason=reason)
 
     def note_export(self, peer: str, method: str, reason: str, records: int) -> None:
         """Report an OTLP export that was rejected permanently. Many exporters drop the data without
@@ -109,7 +109,7 @@ class RefusedPeers:
         self._counter.labels(reason).inc()
         if self._calls.admits((client_host(context.peer()), method, context.details())):
             _log.warning(
-                "peer refused",
+                "peer rejected",
                 reason=reason,
                 peer=context.peer(),
                 method=method,

@@ -118,7 +118,7 @@ class Listener:
                 # Any other error means that no client is waiting, or that a client disconnected
                 # before it was accepted.
                 if error.errno in _OUT_OF_RESOURCES:
-                    _log.warning("no connection can be accepted: %s", error)
+                    _log.warning("cannot accept connections: %s", error)
                     await asyncio.sleep(_RESOURCES_RETRY_S)
             await asyncio.sleep(0)
 

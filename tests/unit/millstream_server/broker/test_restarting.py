@@ -83,7 +83,7 @@ async def test_a_broker_waits_until_it_is_in_sync_or_time_is_up(
     metadata.change_partition("logs", 0, replicas=(2, 1), isr=(2,))
     with capture_logs() as logs:
         await node.app.wait_in_sync(timeout_ms=0)
-    assert "ready, though replicas still copy" in [line["event"] for line in logs]
+    assert "ready before all replicas have rejoined the ISR" in [line["event"] for line in logs]
     waiting = asyncio.ensure_future(node.app.wait_in_sync(timeout_ms=60_000))
     await asyncio.sleep(0)
     assert not waiting.done()

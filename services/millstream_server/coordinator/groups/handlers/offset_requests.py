@@ -349,11 +349,11 @@ class OffsetRequests:
     ) -> None:
         if after.offset < before.offset:
             _log.warning(
-                "a log lost records that a group had processed; its commits go on from what exists",
+                "committed offset moved back, because the log lost processed records",
                 group=shortened(group_id),
                 topic=self._topic_name(partition),
                 partition=partition[1],
-                committed_before=before.offset,
+                previous_committed=before.offset,
                 committed=after.offset,
             )
 

@@ -44,5 +44,5 @@ async def test_the_broker_warns_once_a_partition(broker: BrokerNode) -> None:
                 )
             )
     [warning] = [line for line in lines if "timestamp" in line["event"]]
-    assert warning["event"].endswith("the records are kept by the time of their append")
+    assert warning["event"].endswith("retention uses the append time of the records")
     assert (warning["topic"], warning["partition"], warning["offset"]) == ("logs", 0, 0)
