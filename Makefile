@@ -86,7 +86,7 @@ test: setup ## Run the test suite: WORKERS
 
 .PHONY: test-campaigns
 test-campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
-	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tests/cluster tests/simulation
+	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tools/tests
 
 .PHONY: test-helm
 test-helm: setup ## Install, upgrade and roll back the Helm chart on a temporary Kubernetes API server

@@ -1,17 +1,13 @@
-"""Helpers for campaigns: the result line, progress messages, and the CPU and memory of
-processes."""
+"""Reads the make variables of a tool, and prints its progress and its result line."""
 
 import json
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Collection
-from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[1]
-_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+from tests.repository import ROOT
 
 
 def commit() -> str:
@@ -35,18 +31,6 @@ def print_result(result: dict[str, Any]) -> None:
 def progress(text: str) -> None:
     """Print a progress message to stderr."""
     print(text, file=sys.stderr, flush=True)
-
-
-def cpu_seconds(pid: int) -> float:
-    """User and system time of a process so far, seconds. Raises OSError if it is gone."""
-    # This is the clock that clock_getcpuclockid(3) returns on Linux. Python lacks that function,
-    # and the times in /proc/PID/stat advance only in steps of 10 ms.
-    return time.clock_gettime(~pid << 3 | 2)
-
-
-def rss_megabytes(pid: int) -> float:
-    """Resident memory of a process, MB (10^6 bytes). Raises OSError if it is gone."""
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES / 1e6
 
 
 def integer(name: str, default: int) -> int:

@@ -45,7 +45,7 @@ from millstream_server.logs.ingestion.otlp.services import (
 )
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.raw_http2 import RawClient
-from tools.campaigns.overload.kafka_load import encode_partition, encode_request
+from tests.kafka.raw_requests import encode_partition, encode_request
 
 #: The settings of the node. A client may do everything, unless it logs in.
 SETTINGS = {

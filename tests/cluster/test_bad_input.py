@@ -12,7 +12,7 @@ from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import metadata_service_pb2 as metadata
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.plain_client import PlainClient, encode, parsed, reason_name
-from tools.figures import rss_megabytes
+from tests.cluster.process_status import rss_megabytes
 
 UNKNOWN_ID = bytes(range(16))
 MIB = 1024 * 1024

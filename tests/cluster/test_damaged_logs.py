@@ -9,9 +9,9 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.damage_rounds import CONFIG, damage
 from tests.cluster.damages import is_sound, log_folder
 from tests.cluster.replicated import TOPIC, partitions, wait_until
-from tools.campaigns.damage import CONFIG, damage
 
 pytestmark = pytest.mark.slow
 

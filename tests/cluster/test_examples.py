@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 pytestmark = pytest.mark.slow
 NEW_YEAR_MS = 1_767_225_600_000

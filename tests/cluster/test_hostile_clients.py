@@ -17,8 +17,8 @@ from millstream_protocol.v1 import raft_pb2 as raft
 from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.plain_client import PlainClient, encode, reason_name, refusal_of
+from tests.cluster.process_status import rss_megabytes
 from tests.cluster.replicated import wait_until
-from tools.figures import rss_megabytes
 
 MIB = 1024 * 1024
 BATCHES = 28

@@ -22,7 +22,7 @@ from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
 from millstream_server.node.config import NodeConfig
 from tests.programs import node_with
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 BODIES = ["größe", "", True, -7, 1.5, b"\x00\xff", [1, ["a"]], {"a": {"b": False}}, None]
 BY_SERVICE = {"otlp.logs.topic": "logs.{service.name}"}

@@ -2,11 +2,11 @@
 
 import pytest
 
+from tests.cluster.request_cost.counted_brokers import TOPIC, calls_in_sequence, counted_brokers
 from tests.cluster.request_cost.single_records import single_records
 from tests.cluster.request_cost.versions import CHECKOUT
 from tests.security.many_rules import restricted_token
 from tests.security.secured import secure_settings
-from tools.benchmarks.small.calls import TOPIC, calls_in_sequence, counted_brokers
 
 CALLS_MAX = 400
 # A lower count means that the counter is broken.

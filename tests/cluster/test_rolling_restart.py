@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tools.campaigns.rolling_restart import roll
+from tests.cluster.rolling_restart import roll
 
 pytestmark = pytest.mark.slow
 

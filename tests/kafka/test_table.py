@@ -2,7 +2,7 @@
 
 from tests.kafka import test_features
 from tests.kafka.table import CLIENTS, table
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 FEATURES = {name: test for name, test in vars(test_features).items() if name.startswith("test_")}
 

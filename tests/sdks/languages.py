@@ -6,7 +6,7 @@ import subprocess
 import sys
 from functools import cache
 
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 # By folder in client_sdk: the display name, and the program that builds the SDK.
 LANGUAGES = {

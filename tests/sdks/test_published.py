@@ -10,11 +10,11 @@ import pytest
 from millstream import Admin
 from millstream.record import decompress, parse_header
 from tests.programs import QUICK_JVM, quick_jvm_environment
+from tests.repository import ROOT
 from tests.sdks import test_scenarios, vectors
 from tests.sdks.driver import decoded
 from tests.sdks.languages import LANGUAGES, build
 from tests.sdks.table import table
-from tools.figures import ROOT
 
 _BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 

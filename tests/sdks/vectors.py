@@ -8,8 +8,8 @@ they write, so a compressed batch is for decoding only. Run this module to write
 import json
 
 from millstream.record import CODEC_NUMBERS, build_batch, compress, encode_records
+from tests.repository import ROOT
 from tests.sdks.driver import encoded
-from tools.figures import ROOT
 
 PATH = ROOT / "client_sdk" / "vectors.json"
 _TIME_MS = 1_767_225_600_000

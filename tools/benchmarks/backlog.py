@@ -18,9 +18,10 @@ from typing import Any
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster import LocalCluster
+from tests.repository import ROOT
 from tools.benchmarks.client_process import run_client
 from tools.benchmarks.traffic import bytes_out
-from tools.figures import ROOT, integer, print_result, progress
+from tools.figures import integer, print_result, progress
 
 PARTITIONS = 3
 _OLD, _NEW = "old", "new"

@@ -20,10 +20,11 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from tests.cluster.process_status import cpu_seconds
+from tests.repository import ROOT
 from tools.benchmarks.bare_node import NODES
 from tools.benchmarks.client_process import run_client
 from tools.benchmarks.traffic import Traffic
-from tools.figures import ROOT, cpu_seconds
 
 _STOP_TIMEOUT_S = 10
 

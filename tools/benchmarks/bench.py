@@ -29,6 +29,7 @@ from typing import Any
 
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.process_status import cpu_seconds
 from tests.sdks.languages import build, missing
 from tools.benchmarks.bare_node import NODES
 from tools.benchmarks.bare_path import BarePath
@@ -37,7 +38,7 @@ from tools.benchmarks.client_process import run_client
 from tools.benchmarks.go_client import COUNTERPARTS, GO_CONSUME, run_go
 from tools.benchmarks.raw_client import RAW, RAW_CONSUME
 from tools.benchmarks.traffic import Traffic, traffic_of
-from tools.figures import cpu_seconds, integer, print_result, progress
+from tools.figures import integer, print_result, progress
 
 PARTITIONS = 3
 PRODUCE = ("produce-receipts", "produce-callbacks", "produce-many")

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from typing import Any
 
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 _TIMEOUT_S = 600
 

@@ -17,13 +17,8 @@ from pathlib import Path
 from millstream import AsyncProducer
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.embedded_node import EmbeddedNode
-from tools.figures import (
-    cpu_seconds,
-    integer,
-    print_result,
-    progress,
-    rss_megabytes,
-)
+from tests.cluster.process_status import cpu_seconds, rss_megabytes
+from tools.figures import integer, print_result, progress
 
 _SETTLE_S = 5
 

@@ -21,7 +21,8 @@ from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster, NodePlan
-from tools.figures import cpu_seconds, integer, print_result, progress, rss_megabytes
+from tests.cluster.process_status import cpu_seconds, rss_megabytes
+from tools.figures import integer, print_result, progress
 
 _TOPIC_PARTITIONS_MAX = 500
 _LIMIT_S = 900.0

@@ -17,7 +17,8 @@ from millstream.transport import Channel, Limits
 from millstream.transport.event_loop import new_event_loop
 from millstream_server.runtime.system.memory import keep_big_blocks_on_the_heap
 from millstream_server.runtime.transport.server import Server
-from tools.figures import cpu_seconds, integer, print_result, progress
+from tests.cluster.process_status import cpu_seconds
+from tools.figures import integer, print_result, progress
 
 # The message size in bytes, the messages in flight, and the total number of messages.
 ROWS = ((300, 1, 3_000), (300, 16, 20_000), (64 * 1024, 8, 4_000), (256 * 1024, 4, 1_500))

@@ -3,7 +3,7 @@
 import re
 from dataclasses import dataclass
 
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 PAGE = ROOT / "docs/kafka-frameworks.md"
 _ADDRESS = "127.0.0.1:9093"

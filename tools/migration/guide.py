@@ -10,7 +10,8 @@ from pathlib import Path
 
 from millstream_server.local_cluster.process import NodeProcess
 from tests.cluster.manual import examples
-from tools.figures import ROOT, progress
+from tests.repository import ROOT
+from tools.figures import progress
 from tools.migration.cluster import Cluster
 from tools.migration.content import TOPICS
 from tools.migration.waiting import TIMEOUT_S, MigrationError

@@ -13,7 +13,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from tools.figures import ROOT, print_result, progress
+from tests.repository import ROOT
+from tools.figures import print_result, progress
 from tools.release import go, helm, maven, npm, python
 from tools.release.errors import ReleaseError
 from tools.release.versions import Version, agreed_version

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from tools.figures import ROOT
+from tests.repository import ROOT
 from tools.shippers.sources import LogFile, PodFiles, Source, SyslogPort
 
 COLLECTOR, FLUENT_BIT, RSYSLOG, SYSLOG_NG = "otelcol-contrib", "fluent-bit", "rsyslogd", "syslog-ng"

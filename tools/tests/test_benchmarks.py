@@ -7,19 +7,23 @@ import sys
 
 import pytest
 
+from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.released import unpack_release
 from tests.cluster.request_cost.versions import BenchmarkError
+from tests.repository import ROOT
 from tools.benchmarks.console.report import Report
 from tools.benchmarks.peers.table import advantages, rivals
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
 from tools.benchmarks.transactions.report import verdicts
-from tools.figures import ROOT
 
 
-def test_raw_senders_stop_at_a_rejected_request(shared_node) -> None:
+def test_raw_senders_stop_at_a_rejected_request(tmp_path, request) -> None:
+    node = EmbeddedNode(tmp_path)
+    node.start()
+    request.addfinalizer(node.stop)
     for sender in (
-        KafkaSender(shared_node.kafka_bootstrap, "missing", 99),
-        GrpcSender(shared_node.address, b"missing-topic-id", 0),
+        KafkaSender(node.kafka_bootstrap, "missing", 99),
+        GrpcSender(node.address, b"missing-topic-id", 0),
     ):
         with sender.socket, pytest.raises(BenchmarkError, match="a request failed"):
             send_for([sender], 0)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.checker.edn_rules import complaints
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 pytestmark = pytest.mark.campaign
 

@@ -11,7 +11,7 @@ from zipfile import ZipFile
 import pytest
 
 from tests.programs import installed
-from tools.figures import ROOT
+from tests.repository import ROOT
 from tools.release.versions import agreed_version
 from tools.release.workspace import Workspace
 

@@ -14,7 +14,7 @@ from tests.cluster.kubelet.image import Image
 from tests.cluster.kubelet.manifests import Container, Pod, Probe
 from tests.cluster.kubelet.probes import ProbeCount, ask
 from tests.cluster.kubelet.sandbox import Network, Sandbox
-from tools.campaigns.faults.fleet import catches
+from tests.cluster.process_status import catches
 
 _POLL_S = 0.05
 _BACK_OFF_S = 10.0

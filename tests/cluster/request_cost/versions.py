@@ -14,7 +14,7 @@ from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPort
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import format_folders
 from tests.cluster.released import format_with, python, unpack_release
-from tools.figures import ROOT
+from tests.repository import ROOT
 
 PARTITIONS = 3
 _COMMAND_LINE = ("-m", "millstream_server.cli")

@@ -12,7 +12,14 @@ from tests.fakes.raft_membership_bugs import (
     snapshot_without_membership,
 )
 from tests.fakes.traced_files import Loss, Operation
-from tools.campaigns.raft.crash import LOSSES, Tally, changing_members, crash_at, play, points
+from tests.simulation.raft.crash_points import (
+    LOSSES,
+    Tally,
+    changing_members,
+    crash_at,
+    play,
+    points,
+)
 
 _POINTS_PER_KIND = 2
 

@@ -7,7 +7,7 @@ from tests.fakes.raft_layer import membership_schedule
 from tests.fakes.raft_membership_bugs import BUGS
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_witness import Violation
-from tools.campaigns.raft.fuzz import Campaign
+from tests.simulation.raft.campaign import Campaign
 
 #: By bug, a seed that finds it and the violation. If the schedules change,
 #: ``make raft-fuzz PLANT=all SEEDS=2500`` prints new seeds.

@@ -12,7 +12,7 @@ from millstream_raft.rules import Rule
 from tests.fakes.raft_layer import layer_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_stock import stock_schedule
-from tools.campaigns.raft.fuzz import Campaign
+from tests.simulation.raft.campaign import Campaign
 
 _PART = 50
 

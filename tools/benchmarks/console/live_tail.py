@@ -11,9 +11,10 @@ from itertools import cycle
 from playwright.sync_api import Browser, CDPSession, Page
 
 from millstream import Admin, NewTopic
+from tests.repository import ROOT
 from tools.benchmarks.console.pages import HISTOGRAM, LINES, opened
 from tools.benchmarks.console.report import Report
-from tools.figures import ROOT, progress
+from tools.figures import progress
 
 _TOPIC = "logs.live"
 _INTERVAL_S = 10

@@ -6,7 +6,7 @@ import signal
 from collections.abc import Collection
 from pathlib import Path
 
-from tools.figures import cpu_seconds
+from tests.cluster.process_status import cpu_seconds
 
 
 def processes_of(leaders: Collection[int]) -> list[int]:

@@ -23,8 +23,10 @@ from millstream_server.cluster.session.metadata_channels import MetadataChannels
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
+from tests.cluster.process_status import cpu_seconds
+from tests.repository import ROOT
 from tools.benchmarks.raft.voter import CLUSTER_ID
-from tools.figures import ROOT, cpu_seconds, integer, print_result, progress
+from tools.figures import integer, print_result, progress
 
 _PARTITIONS_PER_TOPIC = 1_000
 _BROKERS = 3

@@ -5,9 +5,10 @@ from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer, search
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.process_status import cpu_seconds
 from tools.benchmarks.search.lines import Lines
 from tools.benchmarks.search.report import Report, WrongHitsError
-from tools.figures import cpu_seconds, progress
+from tools.figures import progress
 
 _PARTITIONS = (20, 200, 2000)
 # The larger number of hits needs more than twice the memory that a search can have.

@@ -13,6 +13,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from millstream import Consumer, TopicPartition
 from millstream_server.local_cluster import LocalCluster
+from tests.cluster.process_status import cpu_seconds
 from tests.cluster.request_cost.versions import (
     PARTITIONS,
     BenchmarkError,
@@ -22,7 +23,7 @@ from tests.cluster.request_cost.versions import (
 from tools.benchmarks.peers.servers.kafka import KafkaServers
 from tools.benchmarks.small.comparison import KAFKA, Comparison
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, Sender, send_for
-from tools.figures import cpu_seconds, progress
+from tools.figures import progress
 
 _CONNECTIONS = 200
 _WARM_S = 1

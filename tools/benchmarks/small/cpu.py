@@ -4,11 +4,11 @@ import time
 from contextlib import AsyncExitStack, ExitStack
 
 from millstream_server.local_cluster import LocalCluster
+from tests.cluster.process_status import cpu_seconds
 from tests.cluster.request_cost.single_records import SingleRecords, run, single_records
 from tests.cluster.request_cost.versions import broker_pids, create_topic
 from tools.benchmarks.client import percentiles
 from tools.benchmarks.small.comparison import Comparison
-from tools.figures import cpu_seconds
 
 _RATE = 250
 _WARM_S = 1

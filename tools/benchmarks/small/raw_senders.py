@@ -18,7 +18,7 @@ from tests.cluster.request_cost.single_records import VALUE
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.fakes.broker_node import produce_request
 from tests.fakes.kafka_batches import Sent, kafka_batch
-from tools.campaigns.overload.kafka_load import encode_partition, encode_request
+from tests.kafka.raw_requests import encode_partition, encode_request
 
 _TIMEOUT_S = 30
 _READ_BYTES = 4096

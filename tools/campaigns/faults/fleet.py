@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from millstream_server.local_cluster.process import NodeProcess
+from tests.cluster.process_status import catches
 
 _END_S = 45.0
 _NOTED_S = 90.0
@@ -140,13 +141,3 @@ class Fleet:
         """Kill all clients."""
         for name in self._clients:
             self.kill(name)
-
-
-def catches(pid: int, number: signal.Signals) -> bool:
-    """True if a process has a handler for a signal."""
-    try:
-        status = Path(f"/proc/{pid}/status").read_text()
-    except OSError:
-        return False
-    [caught] = [line.split()[1] for line in status.splitlines() if line.startswith("SigCgt:")]
-    return bool(int(caught, 16) >> (number - 1) & 1)

@@ -17,9 +17,10 @@ import tempfile
 import time
 from pathlib import Path
 
+from tests.repository import ROOT
 from tools.campaigns.fuzzing.fuzz_seeds import SEEDS
 from tools.campaigns.fuzzing.fuzzed import CHECKS
-from tools.figures import ROOT, integer, print_result, progress
+from tools.figures import integer, print_result, progress
 
 _INPUT_BYTES_MAX = 8 * 1024
 # An input that needs more time or memory than this counts as a failure.

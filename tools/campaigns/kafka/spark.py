@@ -16,8 +16,9 @@ from pathlib import Path
 from millstream_server.local_cluster import LocalCluster
 from tests.kafka.clients.client import Record
 from tests.kafka.native import Native
+from tests.repository import ROOT
 from tools.benchmarks.peers.install import NotInstalledError, program, run
-from tools.figures import ROOT, print_result, progress
+from tools.figures import print_result, progress
 
 _VERSION = "4.3.0"
 # Spark's Kafka connector, and its dependencies that Spark does not include.

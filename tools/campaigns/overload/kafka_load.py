@@ -12,6 +12,7 @@ import google_crc32c
 from confluent_kafka import Producer
 
 from tests.fakes.kafka_batches import Sent, kafka_batch
+from tests.kafka.raw_requests import encode_partition, encode_request, encode_string
 from tools.campaigns.overload.sender import LINE_BYTES, READ_TOPIC, TOPIC, Sender, line
 
 # A typical size between two hosts. Over loopback, Linux would buffer megabytes, which take a long
@@ -23,19 +24,6 @@ _BURST = 1_000
 _BACKLOG = 100
 _BACKLOG_PERIOD_S = 0.5
 _CHECKSUM = slice(17, 21)
-
-
-def _string(text: str) -> bytes:
-    return struct.pack(">h", len(text)) + text.encode()
-
-
-def encode_request(key: int, version: int, body: bytes) -> bytes:
-    data = struct.pack(">hhi", key, version, 1) + _string("overload") + body
-    return struct.pack(">i", len(data)) + data
-
-
-def encode_partition(topic: str, number: int) -> bytes:
-    return struct.pack(">i", 1) + _string(topic) + struct.pack(">ii", 1, number)
 
 
 async def _connect(sender: Sender) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -118,7 +106,7 @@ async def fetch(sender: Sender) -> None:
 
 
 async def metadata(sender: Sender) -> None:
-    request = encode_request(3, 1, struct.pack(">i", 1) + _string(TOPIC))
+    request = encode_request(3, 1, struct.pack(">i", 1) + encode_string(TOPIC))
     await _pipeline(sender, lambda _: request, None)
 
 

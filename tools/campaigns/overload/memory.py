@@ -14,6 +14,7 @@ from millstream import Admin, NewTopic
 from millstream.transport import Channel
 from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, LOGS_PATH
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.process_status import rss_megabytes
 from tests.cluster.rejected_requests import (
     SETTINGS,
     export,
@@ -22,7 +23,7 @@ from tests.cluster.rejected_requests import (
     prepare_kinds,
 )
 from tools.campaigns.overload.sender import TOPIC
-from tools.figures import integer, progress, rss_megabytes
+from tools.figures import integer, progress
 
 _KEPT_MEGABYTES_MAX = 40
 # The Helm chart gives a broker 2 GiB.

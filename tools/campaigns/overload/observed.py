@@ -13,9 +13,9 @@ import confluent_kafka
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.process_status import rss_megabytes
 from tests.cluster.scraping import samples
 from tools.campaigns.overload.sender import READ_TOPIC, TOPIC, Target, line
-from tools.figures import rss_megabytes
 
 _LINE = re.compile(rb"<(\S+) (\d+)>")
 # The shortest session timeout in common use. The default would hide a delay of half a minute.

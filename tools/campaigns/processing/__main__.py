@@ -21,8 +21,9 @@ from typing import Any
 
 from millstream import Admin, Consumer, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.repository import ROOT
 from tools.campaigns.processing import worker
-from tools.figures import ROOT, integer, print_result, progress
+from tools.figures import integer, print_result, progress
 
 _WORKERS = ("blocking-1", "blocking-2", "async-1")
 _PARTITIONS = 6

@@ -22,13 +22,10 @@ each of the library's faults S1, S2 and S6, and also S3 if any schedule had five
 
 import logging
 import os
-import statistics
 import sys
 import time
-from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import nullcontext
-from dataclasses import dataclass, field
 from itertools import count as numbers
 from typing import Any
 
@@ -41,90 +38,16 @@ from tests.fakes.raft_layer import (
     voters_of,
 )
 from tests.fakes.raft_membership_bugs import BUGS
-from tests.fakes.raft_schedule import Schedule, play_out
+from tests.fakes.raft_schedule import Schedule
 from tests.fakes.raft_stock import stock_schedule
-from tests.fakes.raft_witness import STALE_ACK, TRUNCATED, UNVERIFIED, WIPED_AT_START, Violation
+from tests.fakes.raft_witness import STALE_ACK, TRUNCATED, UNVERIFIED, WIPED_AT_START
+from tests.simulation.raft.campaign import Campaign, Finds, median_gap
 from tools.figures import integer, print_result, progress
 
-_PROGRESS_EVERY_S = 30
 # With DROP=all or PLANT=all, move on after this many failing schedules.
 _ENOUGH = 5
 # By the value of CHANGES.
 _SCHEDULES = {"": mixed_schedule, "0": layer_schedule, "1": membership_schedule}
-
-
-@dataclass
-class Finds:
-    """The violations that a series of schedules found."""
-
-    schedules: int = 0
-    # For each violation, the numbers of the schedules that found it, counted from 1.
-    found: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
-
-    def add(self, names: list[str]) -> None:
-        """Count a schedule."""
-        self.schedules += 1
-        for name in names:
-            self.found[name].append(self.schedules)
-
-    def places(self) -> list[int]:
-        """Return the numbers of the schedules that found any violation, counted from 1."""
-        return sorted({place for places in self.found.values() for place in places})
-
-    def result(self) -> dict[str, Any]:
-        """Return the figures for the result line."""
-        return {
-            "schedules": self.schedules,
-            "violations": {name: len(places) for name, places in sorted(self.found.items())},
-            "median_seeds_to": {
-                name: median_gap(places) for name, places in sorted(self.found.items())
-            },
-        }
-
-
-def median_gap(places: list[int]) -> float:
-    """Return the median number of schedules needed to find the next violation."""
-    gaps = [place - before for before, place in zip([0, *places], places, strict=False)]
-    return statistics.median(gaps)
-
-
-class Campaign:
-    """Seeds played one after another."""
-
-    def __init__(self, make: Callable[[int], Schedule]) -> None:
-        self._make = make
-        self.all = Finds()
-        self.by_nodes: dict[int, Finds] = defaultdict(Finds)
-        self.events: Counter[str] = Counter()
-        self.acknowledged = 0
-        self.last_seed: int | None = None
-
-    def play(self, seeds: Iterator[int]) -> None:
-        """Run these seeds, or stop early at an interrupt."""
-        said = time.monotonic()
-        try:
-            for seed in seeds:
-                self.play_seed(seed)
-                if time.monotonic() - said > _PROGRESS_EVERY_S:
-                    said = time.monotonic()
-                    progress(f"{self.all.schedules} schedules, last seed {seed}")
-        except KeyboardInterrupt:
-            progress("interrupted")
-
-    def play_seed(self, seed: int) -> None:
-        """Run the schedule of one seed."""
-        schedule = self._make(seed)
-        names: list[str] = []
-        try:
-            play_out(schedule)
-        except Violation as violation:
-            names = violation.name.split(" + ")
-            progress(f"seed {seed}, {schedule.initial_voters} voters: {violation}")
-        self.all.add(names)
-        self.by_nodes[schedule.initial_voters].add(names)
-        self.events.update(schedule.happened)
-        self.acknowledged += len(schedule.cluster.acknowledged())
-        self.last_seed = seed
 
 
 def maker(stock: bool, nodes: int, drop: str, plant: str) -> Callable[[int], Schedule]:

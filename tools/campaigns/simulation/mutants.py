@@ -33,7 +33,8 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
-from tools.figures import ROOT, integer, print_result, progress
+from tests.repository import ROOT
+from tools.figures import integer, print_result, progress
 
 FOLDER = ROOT / "tests" / "simulation" / "mutants"
 PACKAGES = (

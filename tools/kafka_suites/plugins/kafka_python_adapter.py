@@ -6,7 +6,9 @@ from pathlib import Path
 from types import ModuleType
 from unittest.mock import Mock
 
-import kafka_python_corrections  # noqa: F401
+# The suite runs outside the repository.
+sys.path.append(str(Path(__file__).parents[3]))
+import tests.kafka.clients.kafka_python_corrections  # noqa: F401
 
 os.environ["KAFKA_URI"] = f"kafka://{os.environ['BROKERS']}"
 os.environ["KAFKA_VERSION"] = "4.1.0"

@@ -3,8 +3,14 @@
 import pytest
 
 from tests.helm.rendering import CheckError, render_chart
+from tests.programs import installed
 from tools.checks.drift import differences
 from tools.checks.object_schemas import check_schemas
+
+
+@pytest.fixture(autouse=True)
+def _helm() -> None:
+    installed("helm")
 
 
 def broker_of(objects):

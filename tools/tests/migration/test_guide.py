@@ -5,7 +5,7 @@ import re
 
 from deploy.mirrormaker import caught_up
 from tests.cluster.manual import examples
-from tools.figures import ROOT
+from tests.repository import ROOT
 from tools.migration import content
 from tools.migration.guide import PAGE, VARIABLES, Step, script
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tools.figures import ROOT
+from tests.repository import ROOT
 from tools.release.errors import ReleaseError
 from tools.release.instructions import SOURCES, instructions
 from tools.release.maven import missing_elements

@@ -1,0 +1,30 @@
+"""Reads the CPU time, the memory and the signal handlers of another process on Linux."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+def cpu_seconds(pid: int) -> float:
+    """User and system time of a process so far, seconds. Raises OSError if it is gone."""
+    # This is the clock that clock_getcpuclockid(3) returns on Linux. Python lacks that function,
+    # and the times in /proc/PID/stat advance only in steps of 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def rss_megabytes(pid: int) -> float:
+    """Resident memory of a process, MB (10^6 bytes). Raises OSError if it is gone."""
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES / 1e6
+
+
+def catches(pid: int, number: signal.Signals) -> bool:
+    """True if a process has a handler for a signal."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return False
+    [caught] = [line.split()[1] for line in status.splitlines() if line.startswith("SigCgt:")]
+    return bool(int(caught, 16) >> (number - 1) & 1)
