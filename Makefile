@@ -11,13 +11,6 @@ SMALL_VENV ?= build/venv
 # Container images often set this variable. Every node and command would then compile its source again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help
-help: ## List the targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "%-16s %s\n", $$1, $$2}'
-
-.PHONY: setup
-setup: $(VENV)/.installed ## Create the virtual environment with all dependencies
-
 # Creates the environment $(1) if necessary, and installs Millstream into it with the extras $(2).
 define install
 @test -x $(1)/bin/python || { for one in $(PYTHONS); do \
@@ -41,37 +34,106 @@ $(SMALL_VENV)/.installed: pyproject.toml
 	@echo "setting up $(SMALL_VENV) with the server and the command line" >&2
 	$(call install,$(SMALL_VENV),$(SMALL_EXTRAS))
 
-.PHONY: proto
-proto: setup ## Generate the Python code for the protos
-	@tools/generators/protos $(BIN) .
+# `make bench NAME=search` runs the target bench/search. NAME comes only from the command line,
+# because some systems set it in the environment.
+NAME :=
+TARGETS := $(shell sed -n 's|^\([a-z/-]*\):.*|\1|p' Makefile)
+.PHONY: $(TARGETS)
 
-.PHONY: sdks
-sdks: proto ## Generate every SDK's code for the protos, and build the console with it
-	@tools/checks/sdks $(BIN) generate
+# Selects the target $(1)/NAME, or $(1)/$(2) without a NAME, or else the list of the names.
+named = $(or $(filter $(1)/$(or $(NAME),$(2)),$(TARGETS)),$(1)/list)
 
-.PHONY: console
-console: ## Build the web console from services/console
-	@$(MAKE) --silent --directory services/console generate
+%/list:
+	@echo "make $* NAME=... takes one of these names, and the variables in capitals:"
+	@awk -v group=$* -f tools/help.awk Makefile
+	@[ "$(NAME)" = list ] || { echo "NAME is $(if $(NAME),unknown: $(NAME),missing)" >&2; exit 1; }
 
-.PHONY: kafka-messages
-kafka-messages: setup ## Generate the readers and writers of Kafka's messages
-	@$(BIN)/python -m tools.generators.kafka_messages
+help:
+	@awk -f tools/help.awk Makefile
+	@printf '\nWords in capitals are variables. NAME=list shows the names: make bench NAME=list\n'
 
-.PHONY: release-protos
-release-protos: setup ## Save the protos of a release, which `make check` compares later versions with
-	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
+## Build
 
-.PHONY: dist
-dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release in dist/, and upload nothing: ONLY REPOSITORY_URL
-	@$(SMALL_VENV)/bin/python -m tools.release
+demo: $(SMALL_VENV)/.installed ## Ship real logs through a local cluster: RECORDS LOGS KEEP KILL DEMO_TAMPER
+	@$(SMALL_VENV)/bin/python -m tools.demo
 
-.PHONY: fmt
+setup: $(VENV)/.installed ## Create the virtual environment with all dependencies
+
 fmt: setup ## Format the code and apply the linter's automatic fixes
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
-.PHONY: check
-check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, console, manifests, chart, dashboards, tidy
+generate: $(call named,generate,all) ## Update the generated files, or one kind of them: NAME
+
+dist: $(SMALL_VENV)/.installed ## Build and check the packages of a release, and upload nothing: ONLY REPOSITORY_URL
+	@$(SMALL_VENV)/bin/python -m tools.release
+
+## Test
+
+check: setup ## Run every static check, and compare the generated files with their sources
 	@tools/checks/run $(BIN)
+
+test: $(call named,test,suite) ## Run the test suite, or other tests, such as the fast NAME=unit: NAME WORKERS
+
+## Stress and measure
+
+# The last line that these programs print to stdout is one JSON object.
+
+sim: setup ## Simulate a cluster under faults: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
+	@$(BIN)/python -m tools.campaigns.simulation.sim
+
+faults: setup ## Inject faults into a cluster: MINUTES SEED FAULTS RATE TRANSACTIONS EDN FOLDER
+	@$(BIN)/python -m tools.campaigns.faults
+
+mutants: setup ## Check that the simulation finds planted bugs: SEEDS FIRST_SEED JOBS ONLY RESUME
+	@$(BIN)/python -m tools.campaigns.simulation.mutants
+
+overload: setup ## Send ten times the peak load: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
+	@$(BIN)/python -m tools.campaigns.overload
+
+campaign: $(call named,campaign) ## Run another fault campaign, or test with third-party programs: NAME
+
+bench: $(call named,bench) ## Run a benchmark: NAME
+
+# The names of `make generate`
+
+# The chart has copies instead of links, so that its folder also works outside this repository.
+CHART_FILES := deploy/helm/millstream/files
+
+generate/all: $(addprefix generate/,sdks kafka-messages reference dashboards alerts) ## Generate every file that `make check` compares (the default)
+
+generate/proto: setup ## Generate the Python code for the protos
+	@tools/generators/protos $(BIN) .
+
+generate/sdks: generate/proto ## Generate every SDK's code for the protos, and build the console with it
+	@tools/checks/sdks $(BIN) generate
+
+generate/console: ## Build the web console from services/console
+	@$(MAKE) --silent --directory services/console generate
+
+generate/kafka-messages: setup ## Generate the readers and writers of Kafka's messages
+	@$(BIN)/python -m tools.generators.kafka_messages
+
+generate/reference: setup ## Generate the reference pages in docs/ from the code
+	@$(BIN)/python -m tools.generators.reference
+
+generate/dashboards: setup ## Generate the Grafana dashboards from code
+	@$(BIN)/python deploy/grafana/generate.py deploy/grafana
+	@cp deploy/grafana/*.json $(CHART_FILES)/dashboards
+
+generate/alerts: setup ## Generate the alert rules of the chart and the Kustomize files
+	@$(BIN)/python deploy/prometheus/generate.py deploy/kubernetes/components/prometheus-operator/alerts.yaml
+	@cp deploy/prometheus/alerts.yml $(CHART_FILES)
+
+generate/picture: setup ## Record the README's picture of a terminal
+	@$(BIN)/python -m tools.generators.picture
+
+generate/screenshots: setup ## Take the manual's screenshots of the console, or all of them into a folder: FOLDER
+	@$(BIN)/python -m tools.generators.screenshots
+
+generate/release-protos: setup ## Save the protos of a release, which `make check` compares later versions with
+	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
+
+# The names of `make test`
 
 # One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
 # one worker, because its tests share clusters. Tests of real processes wait much of the time, so it
@@ -79,221 +141,133 @@ check: setup ## Run every static check: format, lint, types, imports, protos, SD
 # worker would otherwise compile the same modules in a fresh clone.
 COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
 
-.PHONY: test
-test: setup ## Run the test suite: WORKERS
+test/suite: setup ## Run the test suite (the default): WORKERS
 	@$(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait
 	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs -m 'not campaign'
 
-.PHONY: test-campaigns
-test-campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
-	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tools/tests
-
-.PHONY: test-helm
-test-helm: setup ## Install, upgrade and roll back the Helm chart on a temporary Kubernetes API server
-	@$(BIN)/python -m pytest tests/helm
-
-.PHONY: conformance
-conformance: setup ## Run the same scenarios for every SDK, and print their table
+test/conformance: setup ## Run the same scenarios for every SDK, and print their table
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
-.PHONY: kafka-suites
-kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TESTS KGO_TEST_CHAOS KGO_TEST_RECORDS
-	@$(BIN)/python -m tools.kafka_suites
-
-.PHONY: shippers
-shippers: setup ## Run Fluent Bit, rsyslog, syslog-ng and the OpenTelemetry Collector with the files in deploy/shippers: ONLY
-	@$(BIN)/python -m tools.shippers
-
-.PHONY: migration
-migration: setup ## Migrate from a real Kafka with MirrorMaker 2 and back, and compare every record and offset: KAFKA_VERSION PROGRAMS FOLDER
-	@$(BIN)/python -m tools.migration
-
-.PHONY: ecosystem
-ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a cluster: ONLY PROGRAMS FOLDER KARAPACE
-	@$(BIN)/python -m tools.ecosystem
-
-.PHONY: test-unit
-test-unit: setup ## Run the fast tests only
+test/unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit
 
-.PHONY: test-lowest
-test-lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
+test/campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
+	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tools/tests
+
+test/helm: setup ## Install, upgrade and roll back the chart on a temporary Kubernetes API server
+	@$(BIN)/python -m pytest tests/helm
+
+test/lowest: setup ## Run a short set of tests with the lowest allowed version of every dependency: ONLY
 	@$(BIN)/python -m tools.checks.lowest_versions $(ONLY)
 
-.PHONY: test-paused
-test-paused: setup ## Find tests that need a fast machine, by pausing them repeatedly: ONLY
+test/paused: setup ## Find tests that need a fast machine, by pausing them repeatedly: ONLY
 	@$(BIN)/python -m pytest -p tests.pauses --numprocesses 8 $(or $(ONLY),tests/unit)
 
-.PHONY: reference
-reference: setup ## Generate the reference pages in docs/ from the code
-	@$(BIN)/python -m tools.generators.reference
+# The names of `make campaign`
 
-.PHONY: picture
-picture: setup ## Record docs/images/search.svg, the README's picture of a terminal
-	@$(BIN)/python -m tools.generators.picture
-
-.PHONY: screenshots
-screenshots: setup ## Take the manual's screenshots of the console, or all of them into a folder: FOLDER
-	@$(BIN)/python -m tools.generators.screenshots
-
-# The chart has copies instead of links, so that its folder also works outside this repository.
-CHART_FILES := deploy/helm/millstream/files
-
-.PHONY: dashboards
-dashboards: setup ## Generate the Grafana dashboards from code
-	@$(BIN)/python deploy/grafana/generate.py deploy/grafana
-	@cp deploy/grafana/*.json $(CHART_FILES)/dashboards
-
-.PHONY: alerts
-alerts: setup ## Generate the alert rules of the chart and the Kustomize files
-	@$(BIN)/python deploy/prometheus/generate.py deploy/kubernetes/components/prometheus-operator/alerts.yaml
-	@cp deploy/prometheus/alerts.yml $(CHART_FILES)
-
-# Programs that print measurements. Their last line of stdout is one JSON object.
-
-.PHONY: demo
-demo: $(SMALL_VENV)/.installed ## Ship real logs through a cluster of eight processes: RECORDS LOGS KEEP KILL DEMO_TAMPER
-	@$(SMALL_VENV)/bin/python -m tools.demo
-
-.PHONY: bench
-bench: setup ## Measure throughput, CPU and latency, compared with a minimal server: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
-	@$(BIN)/python -m tools.benchmarks.bench
-
-.PHONY: bench-peers
-bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS
-	@$(BIN)/python -m tools.benchmarks.peers
-
-.PHONY: bench-transactions
-bench-transactions: setup ## Measure the throughput and commit latency of transactions, compared with Kafka: REPEAT SECONDS ONLY PROGRAMS
-	@$(BIN)/python -m tools.benchmarks.transactions
-
-.PHONY: bench-small
-bench-small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
-	@$(BIN)/python -m tools.benchmarks.small
-
-.PHONY: bench-search
-bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS ONLY
-	@$(BIN)/python -m tools.benchmarks.search
-
-.PHONY: bench-console
-bench-console: setup ## Measure the console's size, its first picture in a large cluster, and a fast live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
-	@$(BIN)/python -m tools.benchmarks.console
-
-.PHONY: bench-security
-bench-security: setup ## Measure the cost of ACLs and quotas, the latency beside a client that exceeds its quota, and memory before a login: ONLY RECORDS REPEAT SECONDS
-	@$(BIN)/python -m tools.benchmarks.security
-
-.PHONY: bench-transport
-bench-transport: setup ## Measure the cost of a streamed message in grpcio and in Millstream's transport: REPEAT
-	@$(BIN)/python -m tools.benchmarks.transport
-
-.PHONY: crash-embedded
-crash-embedded: setup ## Kill a single node with kill -9 while producing: ROUNDS SEED
+campaign/crash-embedded: setup ## Kill a single node with kill -9 while producing: ROUNDS SEED
 	@$(BIN)/python -m tools.campaigns.crash_embedded
 
-.PHONY: restart
-restart: setup ## Measure startup after kill -9 with a small and a large log: MEGABYTES
-	@$(BIN)/python -m tools.benchmarks.restart
-
-.PHONY: retention
-retention: setup ## Measure how fast retention frees disk space: SECONDS MEGABYTES
-	@$(BIN)/python -m tools.benchmarks.retention
-
-.PHONY: idle
-idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
-	@$(BIN)/python -m tools.benchmarks.idle
-
-.PHONY: partitions
-partitions: setup ## Measure startup, recovery and idle cost with many partitions: PARTITIONS SECONDS
-	@$(BIN)/python -m tools.benchmarks.partitions
-
-.PHONY: raft-crash
-raft-crash: setup ## Simulate a power failure at every file operation of a voter: ROUNDS SEED
-	@$(BIN)/python -m tools.campaigns.raft.crash
-
-.PHONY: raft-kill
-raft-kill: setup ## Kill, pause and corrupt the voters of the metadata quorum: ROUNDS DAMAGES SEED
-	@$(BIN)/python -m tools.campaigns.raft.kill
-
-.PHONY: quorum-changes
-quorum-changes: setup ## Grow, shrink and replace the metadata quorum under load and faults: SEED
-	@$(BIN)/python -m tools.campaigns.raft.changes
-
-.PHONY: rolling-restart
-rolling-restart: setup ## Restart every node in turn under load, with brokers that must catch up: MEGABYTES RATE
-	@$(BIN)/python -m tools.campaigns.rolling_restart
-
-.PHONY: backlog
-backlog: setup ## Measure the latency of new records while consumers read old records: MEGABYTES READERS RATE SECONDS ROUNDS MODE
-	@$(BIN)/python -m tools.benchmarks.backlog
-
-.PHONY: compaction
-compaction: setup ## Measure the speed of compaction and its effect on new records: MEGABYTES KEYS RATE SECONDS ROUNDS
-	@$(BIN)/python -m tools.benchmarks.compaction
-
-.PHONY: failover
-failover: setup ## Measure failover after the loss of the controller, a broker or a coordinator: ROUNDS KINDS
-	@$(BIN)/python -m tools.benchmarks.failover
-
-.PHONY: vanish
-vanish: setup ## Measure how soon nodes and clients reconnect to a machine that vanished and has returned: SECONDS
-	@$(BIN)/python -m tools.benchmarks.vanish
-
-.PHONY: kafka-failover
-kafka-failover: setup ## Check Kafka's clients for losses and pauses when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
-	@$(BIN)/python -m tools.campaigns.kafka.failover
-
-.PHONY: kafka-spark
-kafka-spark: setup ## Copy one topic to another with Spark Structured Streaming: PROGRAMS
-	@$(BIN)/python -m tools.campaigns.kafka.spark
-
-.PHONY: overload
-overload: setup ## Send ten times the load that nodes can handle, through each protocol: ONLY NODES SECONDS SENDERS JUDGE REQUESTS
-	@$(BIN)/python -m tools.campaigns.overload
-
-.PHONY: storm
-storm: setup ## Run a group whose members and coordinators keep leaving and returning: MEMBERS PARTITIONS SECONDS SIZES SEED
-	@$(BIN)/python -m tools.campaigns.storm
-
-.PHONY: processing
-processing: setup ## Check that Producer.process handles each record exactly once under faults: SECONDS RATE SEED
-	@$(BIN)/python -m tools.campaigns.processing
-
-.PHONY: takeover
-takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
-	@$(BIN)/python -m tools.benchmarks.takeover
-
-.PHONY: raft-bench
-raft-bench: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ROUNDS SECONDS PARTITIONS
-	@$(BIN)/python -m tools.benchmarks.raft.bench
-
-.PHONY: raft-fuzz
-raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DROP PLANT STOCK
-	@$(BIN)/python -m tools.campaigns.raft.fuzz
-
-.PHONY: sim
-sim: setup ## Run seeded fault schedules on a simulated cluster: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
-	@$(BIN)/python -m tools.campaigns.simulation.sim
-
-.PHONY: power-loss
-power-loss: setup ## Simulate power failures of all nodes of a cluster under load: CUTS MINUTES FIRST_SEED JOBS RESUME
-	@$(BIN)/python -m tools.campaigns.simulation.power_loss
-
-.PHONY: mutants
-mutants: setup ## Check that the simulation finds every planted bug: SEEDS FIRST_SEED JOBS ONLY RESUME
-	@$(BIN)/python -m tools.campaigns.simulation.mutants
-
-.PHONY: damage
-damage: setup ## Corrupt one broker's log files, and check that it repairs them: ROUNDS SEED
+campaign/damage: setup ## Corrupt one broker's log files, and check that it repairs them: ROUNDS SEED
 	@$(BIN)/python -m tools.campaigns.damage
 
-.PHONY: faults
-faults: setup ## Inject faults of every class into a real cluster, and check the results: MINUTES SEED FAULTS RATE TRANSACTIONS EDN FOLDER
-	@$(BIN)/python -m tools.campaigns.faults
+campaign/power-loss: setup ## Simulate power failures of all nodes of a cluster under load: CUTS MINUTES FIRST_SEED JOBS RESUME
+	@$(BIN)/python -m tools.campaigns.simulation.power_loss
 
-.PHONY: fuzz
-fuzz: setup ## Fuzz every parser that runs before a login, the gRPC transport, Kafka requests, batches and queries: MINUTES INPUT
+campaign/rolling-restart: setup ## Restart every node in turn under load, with brokers that must catch up: MEGABYTES RATE
+	@$(BIN)/python -m tools.campaigns.rolling_restart
+
+campaign/storm: setup ## Run a group whose members and coordinators keep leaving and returning: MEMBERS PARTITIONS SECONDS SIZES SEED
+	@$(BIN)/python -m tools.campaigns.storm
+
+campaign/processing: setup ## Check that Producer.process handles each record exactly once under faults: SECONDS RATE SEED
+	@$(BIN)/python -m tools.campaigns.processing
+
+campaign/fuzz: setup ## Fuzz the parsers of logins, HTTP/2, Kafka requests, batches and queries: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
-	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }
+	  || { echo "make campaign NAME=fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }
 	@$(BIN)/python -m tools.campaigns.fuzzing.fuzz
+
+campaign/raft-crash: setup ## Simulate a power failure at every file operation of a voter: ROUNDS SEED
+	@$(BIN)/python -m tools.campaigns.raft.crash
+
+campaign/raft-kill: setup ## Kill, pause and corrupt the voters of the metadata quorum: ROUNDS DAMAGES SEED
+	@$(BIN)/python -m tools.campaigns.raft.kill
+
+campaign/raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES CHANGES DROP PLANT STOCK
+	@$(BIN)/python -m tools.campaigns.raft.fuzz
+
+campaign/quorum-changes: setup ## Grow, shrink and replace the metadata quorum under load and faults: SEED
+	@$(BIN)/python -m tools.campaigns.raft.changes
+
+campaign/kafka-failover: setup ## Kill leaders and coordinators, and check Kafka's clients for losses and pauses: ROUNDS ONLY LIBRDKAFKA
+	@$(BIN)/python -m tools.campaigns.kafka.failover
+
+campaign/kafka-spark: setup ## Copy one topic to another with Spark Structured Streaming: PROGRAMS
+	@$(BIN)/python -m tools.campaigns.kafka.spark
+
+campaign/kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TESTS KGO_TEST_CHAOS KGO_TEST_RECORDS
+	@$(BIN)/python -m tools.kafka_suites
+
+campaign/shippers: setup ## Run real log shippers with the files in deploy/shippers: ONLY
+	@$(BIN)/python -m tools.shippers
+
+campaign/migration: setup ## Migrate from a real Kafka and back, and compare every record and offset: KAFKA_VERSION PROGRAMS FOLDER
+	@$(BIN)/python -m tools.migration
+
+campaign/ecosystem: setup ## Run Kafka Streams, Flink, Quix Streams and Karapace against a cluster: ONLY PROGRAMS FOLDER KARAPACE
+	@$(BIN)/python -m tools.ecosystem
+
+# The names of `make bench`
+
+bench/throughput: setup ## Measure throughput, CPU and latency, compared with a minimal server: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
+	@$(BIN)/python -m tools.benchmarks.bench
+
+bench/raft: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ROUNDS SECONDS PARTITIONS
+	@$(BIN)/python -m tools.benchmarks.raft.bench
+
+bench/peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS
+	@$(BIN)/python -m tools.benchmarks.peers
+
+bench/transactions: setup ## Compare the throughput and commit latency of transactions with Kafka: REPEAT SECONDS ONLY PROGRAMS
+	@$(BIN)/python -m tools.benchmarks.transactions
+
+bench/small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
+	@$(BIN)/python -m tools.benchmarks.small
+
+bench/search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS ONLY
+	@$(BIN)/python -m tools.benchmarks.search
+
+bench/console: setup ## Measure the console's size, its load time in a large cluster, and a live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
+	@$(BIN)/python -m tools.benchmarks.console
+
+bench/security: setup ## Measure the cost of ACLs and quotas, and how well they protect other clients: ONLY RECORDS REPEAT SECONDS
+	@$(BIN)/python -m tools.benchmarks.security
+
+bench/failover: setup ## Measure failover after the loss of the controller, a broker or a coordinator: ROUNDS KINDS
+	@$(BIN)/python -m tools.benchmarks.failover
+
+bench/takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
+	@$(BIN)/python -m tools.benchmarks.takeover
+
+bench/vanish: setup ## Measure how soon nodes and clients reconnect to a machine that has returned: SECONDS
+	@$(BIN)/python -m tools.benchmarks.vanish
+
+bench/restart: setup ## Measure startup after kill -9 with a small and a large log: MEGABYTES
+	@$(BIN)/python -m tools.benchmarks.restart
+
+bench/retention: setup ## Measure how fast retention frees disk space: SECONDS MEGABYTES
+	@$(BIN)/python -m tools.benchmarks.retention
+
+bench/compaction: setup ## Measure the speed of compaction and its effect on new records: MEGABYTES KEYS RATE SECONDS ROUNDS
+	@$(BIN)/python -m tools.benchmarks.compaction
+
+bench/backlog: setup ## Measure the latency of new records while consumers read old records: MEGABYTES READERS RATE SECONDS ROUNDS MODE
+	@$(BIN)/python -m tools.benchmarks.backlog
+
+bench/partitions: setup ## Measure startup, recovery and idle cost with many partitions: PARTITIONS SECONDS
+	@$(BIN)/python -m tools.benchmarks.partitions
+
+bench/idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
+	@$(BIN)/python -m tools.benchmarks.idle

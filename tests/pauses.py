@@ -1,4 +1,5 @@
-"""The pytest plugin of ``make test-paused``: pauses the tests at random, as a busy machine does."""
+"""The pytest plugin of ``make test NAME=paused``: pauses the tests at random, as a busy machine
+does."""
 
 import os
 import random

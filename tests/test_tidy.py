@@ -1,5 +1,6 @@
 """House rules that are cheap to check and easy to forget."""
 
+import os
 import re
 import subprocess
 import tomllib
@@ -48,6 +49,7 @@ def tracked() -> list[Path]:
 
 
 FILES = tracked()
+MAKE_TARGETS = set(re.findall(r"^([a-z/-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 GENERATED = re.compile(r"(^|/)v1/[^/]+$|_pb2")
 PYTHON = [path for path in FILES if path.suffix == ".py" and not GENERATED.search(str(path))]
 
@@ -130,13 +132,43 @@ def test_changelog_names_the_current_version() -> None:
     assert re.search(rf"^## \[(Unreleased|{re.escape(version)})\]", text, re.MULTILINE)
 
 
-def test_every_make_target_is_phony_and_documented() -> None:
-    text = (ROOT / "Makefile").read_text(encoding="utf-8")
-    targets = re.findall(r"^([a-z0-9-]+):(.*)$", text, re.MULTILINE)
-    assert targets
-    for name, rest in targets:
-        assert "## " in rest, f"make {name} has no help"
-        assert f".PHONY: {name}" in text, f"make {name} is not phony"
+def make(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run make without the variables of the make that runs the tests."""
+    environment = {"PATH": os.environ["PATH"]}
+    return subprocess.run(
+        ["make", *arguments], cwd=ROOT, env=environment, capture_output=True, text=True
+    )
+
+
+def test_make_help_fits_on_one_screen() -> None:
+    rows = make("help").stdout.splitlines()
+    assert len(rows) < 24
+    assert max(map(len, rows)) <= 100
+
+
+def test_every_make_target_is_listed_with_a_description() -> None:
+    for target in MAKE_TARGETS - {"help"}:
+        group, _, name = target.rpartition("/")
+        listed = make(group, "NAME=list") if group else make("help")
+        assert re.search(rf"^  {name} +[A-Z]", listed.stdout, re.MULTILINE), target
+
+
+def test_make_lists_the_names_and_fails_if_the_name_is_missing_or_unknown() -> None:
+    for done in (make("bench"), make("bench", "NAME=unknown")):
+        assert done.returncode != 0
+        assert re.search(r"search .*\n +MEGABYTES", done.stdout)
+
+
+def test_make_targets_that_are_named_exist() -> None:
+    named = re.compile(
+        r"(?:`|run '|^|^\$ |nice -n \d )make ([a-z][a-z-]*)(?: NAME=(?!list)([a-z-]+))?"
+    )
+    for path in FILES:
+        if path.suffix in BINARY_OR_GENERATED or path.name == "CHANGELOG.md":
+            continue
+        for number, line in enumerate(lines(path), 1):
+            for target, name in named.findall(line):
+                assert f"{target}/{name}".rstrip("/") in MAKE_TARGETS, f"{path}:{number}: {line}"
 
 
 def circles(imports: Mapping[str, Set[str]]) -> set[frozenset[str]]:

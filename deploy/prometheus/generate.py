@@ -5,7 +5,7 @@ from pathlib import Path
 
 RULES = Path(__file__).with_name("alerts.yml")
 HEAD = """\
-# Generated from deploy/prometheus/alerts.yml by `make alerts`.
+# Generated from deploy/prometheus/alerts.yml by `make generate NAME=alerts`.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

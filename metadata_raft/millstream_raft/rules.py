@@ -1,5 +1,5 @@
 """The rules that this package adds to PySyncObj to make it safe. Each has a name, so that a fuzzer
-can switch it off and show that it is needed (``make raft-fuzz DROP=all``).
+can switch it off and show that it is needed (``make campaign NAME=raft-fuzz DROP=all``).
 
 Three more problems seem possible, but cannot happen with these rules:
 

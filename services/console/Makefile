@@ -18,7 +18,7 @@ check: $(INSTALLED)
 	@fresh=$$(mktemp -d) && trap 'rm -rf "$$fresh"' EXIT \
 	  && $(BIN)/vite build --logLevel warn --outDir "$$fresh" \
 	  && { diff -rq "$$fresh" $(BUILT) \
-	    || { echo "the console's built files are out of date: run 'make console'" >&2; exit 1; }; }
+	    || { echo "the console's built files are out of date: run 'make generate NAME=console'" >&2; exit 1; }; }
 
 test: $(INSTALLED)
 	@$(BIN)/vitest run --testTimeout 120000

@@ -19,7 +19,9 @@ async def test_three_brokers_stay_below_the_call_ceiling_for_a_single_record() -
     with counted_brokers(CHECKOUT) as brokers:
         async with single_records(brokers.servers, TOPIC) as records:
             calls = await calls_in_sequence(brokers, records)
-    assert CALLS_MIN < calls <= CALLS_MAX, "`make bench-small ONLY=calls FUNCTIONS=40` lists them"
+    assert CALLS_MIN < calls <= CALLS_MAX, (
+        "`make bench NAME=small ONLY=calls FUNCTIONS=40` lists them"
+    )
 
 
 async def test_the_call_ceiling_holds_with_a_token_and_1000_acls_and_quotas(tmp_path) -> None:

@@ -129,7 +129,7 @@ def non_voting_too_late() -> Planted:
     return _wrapped(directory, "_make_folder", make_folder)
 
 
-#: The bugs for ``make raft-fuzz`` to find.
+#: The bugs for ``make campaign NAME=raft-fuzz`` to find.
 BUGS: dict[str, Callable[[], Planted]] = {
     bug.__name__: bug
     for bug in (

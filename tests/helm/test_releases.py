@@ -1,4 +1,5 @@
-"""Installs, upgrades and rolls back the chart on a real API server. Run with ``make test-helm``."""
+"""Installs, upgrades and rolls back the chart on a real API server. Run with
+``make test NAME=helm``."""
 
 import json
 import re

@@ -1,4 +1,5 @@
-"""``make backlog``: measures how consumers of old records affect the latency of new records.
+"""``make bench NAME=backlog``: measures how consumers of old records affect the latency of new
+records.
 
 Fills a topic with MEGABYTES of data. Then measures the latency of single records (RATE per second,
 for SECONDS) on another topic of the same brokers, alternately without and with READERS consumers

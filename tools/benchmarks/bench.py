@@ -1,4 +1,5 @@
-"""``make bench``: measures throughput, CPU and latency of the public API on a local cluster.
+"""``make bench NAME=throughput``: measures throughput, CPU and latency of the public API on a local
+cluster.
 
 Variables:
 

@@ -1,4 +1,4 @@
-"""``make compaction``: measures compaction throughput and its effect on latency.
+"""``make bench NAME=compaction``: measures compaction throughput and its effect on latency.
 
 Each round writes MEGABYTES of records with KEYS distinct keys to a compacted topic. It measures the
 latency of single records (RATE per second, for SECONDS) on another topic of the same brokers,

@@ -1,4 +1,5 @@
-"""``make failover``: measures how many milliseconds a local cluster needs to recover from failures.
+"""``make bench NAME=failover``: measures how many milliseconds a local cluster needs to recover
+from failures.
 
 Each of these runs ROUNDS times, and KINDS selects a subset:
 

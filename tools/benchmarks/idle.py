@@ -1,5 +1,5 @@
-"""``make idle``: measures the CPU and memory of an idle embedded node, of the demo's cluster, and
-of a broker with idle clients.
+"""``make bench NAME=idle``: measures the CPU and memory of an idle embedded node, of the demo's
+cluster, and of a broker with idle clients.
 
 Each is measured for SECONDS, after five seconds of settling. CLIENTS is the number of clients.
 

@@ -1,4 +1,5 @@
-"""``make partitions``: measures the cost of many partitions on a cluster of three brokers.
+"""``make bench NAME=partitions``: measures the cost of many partitions on a cluster of three
+brokers.
 
 For each number in PARTITIONS, a new cluster with three metadata nodes gets that many partitions,
 each with three replicas. The table shows:

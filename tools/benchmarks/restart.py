@@ -1,5 +1,5 @@
-"""``make restart``: shows that startup time after kill -9 depends on the recovery point, not on the
-size of the log.
+"""``make bench NAME=restart``: shows that startup time after kill -9 depends on the recovery point,
+not on the size of the log.
 
 Fills a log with MEGABYTES of data, kills the node, and compares its startup time with that of a
 node killed with a small log. Prints both times.

@@ -1,4 +1,5 @@
-"""``make retention``: measures how fast retention frees disk space, and its effect on appends.
+"""``make bench NAME=retention``: measures how fast retention frees disk space, and its effect on
+appends.
 
 First writes at full speed for SECONDS to a topic with a small ``retention.bytes``, and tracks the
 disk usage. Then fills another topic with MEGABYTES, lowers its ``retention.bytes``, and measures

@@ -1,5 +1,5 @@
-"""``make takeover``: measures how coordinator failover time depends on the number of stored
-commits.
+"""``make bench NAME=takeover``: measures how coordinator failover time depends on the number of
+stored commits.
 
 COMMITS is an ascending list of levels. The campaign stores commits up to each level in turn, in 64
 groups of 100 partitions each, and then kills a coordinator three times. The gap is the longest time

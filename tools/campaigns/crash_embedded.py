@@ -1,4 +1,5 @@
-"""``make crash-embedded``: kills the embedded node ROUNDS times at random moments while producing.
+"""``make campaign NAME=crash-embedded``: kills the embedded node ROUNDS times at random moments
+while producing.
 
 A round counts only if a produce request was in flight at the ``kill -9``. After every restart, the
 log is read from its beginning. Every acknowledged record must appear exactly once, at the offset

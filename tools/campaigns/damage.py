@@ -1,4 +1,4 @@
-"""``make damage``: corrupts files in one broker's log directory, ROUNDS times.
+"""``make campaign NAME=damage``: corrupts files in one broker's log directory, ROUNDS times.
 
 Every kind of file receives every kind of damage: while the broker runs, after a kill, and after a
 clean shutdown. Meanwhile a writer produces records, and a reader reads all of them in a loop. After

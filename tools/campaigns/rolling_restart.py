@@ -1,5 +1,5 @@
-"""``make rolling-restart``: restarts every node of a cluster in turn while a client writes with
-acks=all. As in Kubernetes, each node gets SIGTERM, is started, and must become ready.
+"""``make campaign NAME=rolling-restart``: restarts every node of a cluster in turn while a client
+writes with acks=all. As in Kubernetes, each node gets SIGTERM, is started, and must become ready.
 
 Each broker returns with an empty disk, so it must replicate MEGABYTES before the next one may stop.
 Prints how many partitions were below ``min.insync.replicas`` or had no leader for longer than an

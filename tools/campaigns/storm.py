@@ -1,4 +1,5 @@
-"""``make storm``: tests a group whose members constantly join and leave while coordinators fail.
+"""``make campaign NAME=storm``: tests a group whose members constantly join and leave while
+coordinators fail.
 
 MEMBERS members read PARTITIONS partitions, first undisturbed. Then, for SECONDS, a member joins or
 leaves every second and a coordinator is killed every ten seconds. No partition may have two owners,

@@ -21,7 +21,7 @@ def problems() -> Iterator[str]:
     with tempfile.NamedTemporaryFile("r", encoding="utf-8") as fresh:
         subprocess.run([sys.executable, PROMETHEUS / "generate.py", fresh.name], check=True)
         if fresh.read() != OPERATOR.read_text(encoding="utf-8"):
-            yield f"{OPERATOR.name} is stale: run 'make alerts'"
+            yield f"{OPERATOR.name} is stale: run 'make generate NAME=alerts'"
     tests = (PROMETHEUS / "alerts_test.yml").read_text(encoding="utf-8")
     for group in yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())["groups"]:
         for rule in group["rules"]:

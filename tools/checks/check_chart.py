@@ -70,7 +70,7 @@ def check_copies() -> None:
     originals = [DEPLOY / "prometheus" / "alerts.yml", *(DEPLOY / "grafana").glob("*.json")]
     copies = {path.name: path.read_bytes() for path in (CHART / "files").rglob("*.*")}
     if copies != {path.name: path.read_bytes() for path in originals}:
-        raise CheckError("the chart's folder files is stale: run 'make alerts dashboards'")
+        raise CheckError("the chart's folder files is stale: run 'make generate'")
 
 
 def check_value_set(path: Path) -> None:

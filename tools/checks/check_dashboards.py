@@ -102,7 +102,7 @@ def problems() -> Iterator[str]:
         fresh = {path.name: path.read_text() for path in Path(folder).iterdir()}
     committed = {path.name: path.read_text() for path in GRAFANA.glob("*.json")}
     if fresh != committed:
-        yield "generated dashboards are stale: run 'make dashboards'"
+        yield "generated dashboards are stale: run 'make generate NAME=dashboards'"
     by_uid = {board["uid"]: board for board in map(json.loads, fresh.values())}
     for uid, board in by_uid.items():
         for problem in (

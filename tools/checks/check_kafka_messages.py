@@ -16,4 +16,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as fresh:
         generate(Path(fresh))
         if _texts(Path(fresh)) != _texts(ROOT):
-            sys.exit("Kafka's messages are stale: run 'make kafka-messages'")
+            sys.exit("Kafka's messages are stale: run 'make generate NAME=kafka-messages'")

@@ -12,7 +12,10 @@ def main() -> int:
         if not path.exists() or path.read_text(encoding="utf-8") != text
     ]
     if stale:
-        print(f"reference: stale: {', '.join(stale)}: run 'make reference'", file=sys.stderr)
+        print(
+            f"reference: stale: {', '.join(stale)}: run 'make generate NAME=reference'",
+            file=sys.stderr,
+        )
     return 1 if stale else 0
 
 

@@ -1,4 +1,5 @@
-"""``make ecosystem``: runs Kafka Streams, Flink, Quix Streams and Karapace against Millstream.
+"""``make campaign NAME=ecosystem``: runs Kafka Streams, Flink, Quix Streams and Karapace against
+Millstream.
 
 Each framework gets a new cluster, and runs with the example from docs/kafka-frameworks.md.
 

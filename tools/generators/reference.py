@@ -1,5 +1,5 @@
 """Generates the reference pages of docs/ from the descriptions in the code: settings, metrics,
-commands and the SDK's errors. Run it with ``make reference``. ``check_reference`` finds stale
+commands and the SDK's errors. Run it with ``make generate NAME=reference``. ``check_reference`` finds stale
 pages."""
 
 import re
@@ -44,7 +44,7 @@ SIZES = re.compile("bytes|size|memory")
 BYTES = ((1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
 TIMES = ((86_400_000, "days"), (3_600_000, "hours"), (60_000, "minutes"), (1000, "s"))
 ROLES = {"broker": "Brokers", "metadata": "Metadata nodes", "coordinator": "Group coordinators"}
-NOTE = "<!-- Written by `make reference` from the code; change the descriptions there. -->"
+NOTE = "<!-- Written by `make generate NAME=reference` from the code; change the descriptions there. -->"
 
 
 def table(titles: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
@@ -454,7 +454,7 @@ def options() -> str:
     """Keywords of {of}; see ``{table.__name__}``."""
 {chr(10) + lines if lines else ""}'''
         )
-    return '''"""The keywords of the clients, for editors and type checkers. Written by ``make reference``."""
+    return '''"""The keywords of the clients, for editors and type checkers. Written by ``make generate``."""
 
 from collections.abc import Callable, Sequence
 from os import PathLike
@@ -464,7 +464,7 @@ from typing import Any, TypedDict
 ''' + "\n\n".join(classes)
 
 
-MARKS = ("<!-- errors: written by `make reference` -->\n", "<!-- end of errors -->\n")
+MARKS = ("<!-- errors: written by `make generate NAME=reference` -->\n", "<!-- end of errors -->\n")
 
 
 def with_errors(page: str) -> str:

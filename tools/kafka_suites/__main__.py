@@ -1,4 +1,5 @@
-"""``make kafka-suites``: runs the Kafka clients' own integration tests against Millstream.
+"""``make campaign NAME=kafka-suites``: runs the Kafka clients' own integration tests against
+Millstream.
 
 kafka-python's tests come from its source package, and franz-go's from its Go module. The packages
 of aiokafka and confluent-kafka contain no tests, so those suites are skipped unless AIOKAFKA and

@@ -1,1 +1,2 @@
-"""``make migration``: follows docs/migrating-from-kafka.md with a real Kafka, there and back."""
+"""``make campaign NAME=migration``: follows docs/migrating-from-kafka.md with a real Kafka, there
+and back."""

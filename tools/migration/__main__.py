@@ -1,4 +1,5 @@
-"""``make migration``: follows docs/migrating-from-kafka.md with a real Kafka, there and back.
+"""``make campaign NAME=migration``: follows docs/migrating-from-kafka.md with a real Kafka, there
+and back.
 
 It runs the guide's commands with the files in deploy/mirrormaker while a producer and two groups
 are running. After each direction it compares every record, topic setting and group offset, and it

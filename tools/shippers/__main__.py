@@ -1,4 +1,5 @@
-"""``make shippers``: runs real log shippers with the files in deploy/shippers against one node.
+"""``make campaign NAME=shippers``: runs real log shippers with the files in deploy/shippers against
+one node.
 
 All shippers run at the same time. Each gets lines in four phases: while the node runs, after its
 log file is rotated, after the node is killed, and after its own restart during that outage. The

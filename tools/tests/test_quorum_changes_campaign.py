@@ -1,4 +1,4 @@
-"""A short run of ``make quorum-changes``."""
+"""A short run of ``make campaign NAME=quorum-changes``."""
 
 from pathlib import Path
 

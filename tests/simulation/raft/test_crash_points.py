@@ -1,5 +1,5 @@
-"""Voters crash at each of their file operations. This is a short version of ``make raft-crash``,
-and also shows that the campaign would detect a missing sync."""
+"""Voters crash at each of their file operations. This is a short version of
+``make campaign NAME=raft-crash``, and also shows that the campaign would detect a missing sync."""
 
 from itertools import islice
 

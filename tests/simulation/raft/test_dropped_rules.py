@@ -1,6 +1,6 @@
 """Each rule of the layer is needed: a random schedule breaks something without it, and nothing with
-it. The seeds are ones that ``make raft-fuzz DROP=all SEEDS=2500`` found; whoever changes what
-happens in a schedule, or how often, takes new ones from there."""
+it. The seeds are ones that ``make campaign NAME=raft-fuzz DROP=all SEEDS=2500`` found; whoever
+changes what happens in a schedule, or how often, takes new ones from there."""
 
 import pytest
 

@@ -1,5 +1,5 @@
 """Random schedules with membership changes break nothing, and find every planted bug.
-``make raft-fuzz`` runs more seeds."""
+``make campaign NAME=raft-fuzz`` runs more seeds."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.fakes.raft_witness import Violation
 from tests.simulation.raft.campaign import Campaign
 
 #: By bug, a seed that finds it and the violation. If the schedules change,
-#: ``make raft-fuzz PLANT=all SEEDS=2500`` prints new seeds.
+#: ``make campaign NAME=raft-fuzz PLANT=all SEEDS=2500`` prints new seeds.
 FINDS = {
     "effect_on_commit": (1, "commits without a majority"),
     "survives_truncation": (4, "not that of the log"),

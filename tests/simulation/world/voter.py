@@ -37,7 +37,8 @@ class ModelConsensus:
         metadata_version_max: int = 0,
         addresses: Mapping[int, str] | None = None,
     ) -> None:
-        # The simulated voters never change. ``make raft-fuzz`` covers changes of the membership.
+        # The simulated voters never change. ``make campaign NAME=raft-fuzz`` covers changes of the
+        # membership.
         voters = addresses or dict.fromkeys(quorum.voter_ids, "")
         self.membership = self.committed_membership = Membership(0, voters)
         self.initial_voter_ids = frozenset(voters)

@@ -1,1 +1,1 @@
-"""``make bench-console``: measures the web console in a real browser."""
+"""``make bench NAME=console``: measures the web console in a real browser."""

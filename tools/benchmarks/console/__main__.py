@@ -1,4 +1,4 @@
-"""``make bench-console``: measures the web console in Chromium, and fails if it misses a goal.
+"""``make bench NAME=console``: measures the web console in Chromium, and fails if it misses a goal.
 
 Variables:
 

@@ -1,4 +1,4 @@
-"""``make bench-peers``: compares Millstream with the systems that users might choose instead.
+"""``make bench NAME=peers``: compares Millstream with the systems that users might choose instead.
 
 ``systems`` lists the systems. ``servers`` installs and runs their servers, ``clients`` has one
 module per client library, and ``workload`` runs one measurement in its own process. ``__main__``

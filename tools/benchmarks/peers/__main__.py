@@ -1,4 +1,4 @@
-"""``make bench-peers``: compares Millstream with other systems, using the same records and
+"""``make bench NAME=peers``: compares Millstream with other systems, using the same records and
 guarantees.
 
 Variables:

@@ -1,4 +1,5 @@
-"""The records that producers send: those of ``make bench``, and numbered log lines."""
+"""The records that producers send: those of ``make bench NAME=throughput``, and numbered log
+lines."""
 
 import time
 import zlib

@@ -30,7 +30,8 @@ ROWS = (
 
 @dataclass(frozen=True)
 class Settings:
-    """What to measure, and for how long. The fields are the variables of ``make bench-peers``."""
+    """What to measure, and for how long. The fields are the variables of
+    ``make bench NAME=peers``."""
 
     rows: frozenset[str]
     records: int

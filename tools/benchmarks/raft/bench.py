@@ -1,4 +1,4 @@
-"""``make raft-bench``: benchmarks a metadata quorum of three voter processes.
+"""``make bench NAME=raft``: benchmarks a metadata quorum of three voter processes.
 
 It measures idle CPU, commit latency and throughput, and the gap in commits when the leader is
 killed (ROUNDS times). With an image of PARTITIONS partitions, it also measures how long it takes to

@@ -1,4 +1,4 @@
-"""A metadata node process that takes commands as JSON lines on stdin, for ``make raft-bench``.
+"""A metadata node process that takes commands as JSON lines on stdin, for ``make bench NAME=raft``.
 
 Usage: python -m tools.benchmarks.raft.voter FOLDER NODE_ID ADDRESS,ADDRESS,…
 

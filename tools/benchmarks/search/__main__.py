@@ -1,4 +1,4 @@
-"""``make bench-search``: measures searches on one node, and says which targets they meet.
+"""``make bench NAME=search``: measures searches on one node, and says which targets they meet.
 
 Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median), SECONDS (the time
 per producer latency), ONLY (``speed`` or ``scaling``). The run needs grep, jq and temporary disk

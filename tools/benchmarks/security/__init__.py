@@ -1,1 +1,1 @@
-"""``make bench-security``: what access control and quotas cost, and what quotas protect."""
+"""``make bench NAME=security``: what access control and quotas cost, and what quotas protect."""

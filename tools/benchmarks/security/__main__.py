@@ -1,9 +1,10 @@
-"""Runs the parts of ``make bench-security``.
+"""Runs the parts of ``make bench NAME=security``.
 
 Variables:
 
 - ONLY: the parts to run, ``overhead``, ``isolation`` or ``strangers``.
-- RECORDS and REPEAT: the size and the number of the runs of ``overhead``, as in ``make bench``.
+- RECORDS and REPEAT: the size and the number of the runs of ``overhead``, as in
+  ``make bench NAME=throughput``.
 - SECONDS: the duration of each run of ``isolation``.
 """
 

@@ -1,4 +1,5 @@
-"""Compares the rates of ``make bench`` on a plain cluster with those on a secured cluster.
+"""Compares the rates of ``make bench NAME=throughput`` on a plain cluster with those on a secured
+cluster.
 
 The secured cluster requires a token, and enforces 1,000 ACLs and generous quotas. The clusters take
 turns, so that changes in the machine's speed affect both. Each ratio is the median over the pairs

@@ -1,4 +1,4 @@
-"""``make bench-small``: compares the cost of small requests with that in an earlier version.
+"""``make bench NAME=small``: compares the cost of small requests with that in an earlier version.
 
 ``calls``, ``cpu``, ``connections`` and ``pipe`` each measure one part. ``__main__`` runs them and
 prints the table.

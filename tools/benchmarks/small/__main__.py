@@ -1,4 +1,4 @@
-"""``make bench-small``: compares the cost of small requests with that in an earlier version.
+"""``make bench NAME=small``: compares the cost of small requests with that in an earlier version.
 
 Variables:
 
@@ -9,7 +9,7 @@ Variables:
 - MEGABYTES: the size of the topics that ``pipe`` reads.
 - FUNCTIONS: ``calls`` lists this many files and functions with the most calls.
 - KAFKA: 1 adds a Kafka broker to ``connections``. This needs Java and Maven.
-- PROGRAMS: a folder in which to keep Kafka for the next run, as for ``make bench-peers``.
+- PROGRAMS: a folder in which to keep Kafka for the next run, as for ``make bench NAME=peers``.
 
 The runs alternate between the two versions, so that changes in the machine's speed affect both.
 A ratio is the median of this checkout divided by the median of the baseline.

@@ -1,1 +1,1 @@
-"""``make bench-transactions``: the cost of transactions, compared with Kafka."""
+"""``make bench NAME=transactions``: the cost of transactions, compared with Kafka."""

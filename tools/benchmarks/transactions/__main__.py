@@ -1,4 +1,4 @@
-"""``make bench-transactions``: measures what transactions cost, on Millstream and on Kafka.
+"""``make bench NAME=transactions``: measures what transactions cost, on Millstream and on Kafka.
 
 Variables:
 
@@ -7,7 +7,7 @@ Variables:
 - ONLY: the systems to measure, of ``millstream`` (the Python SDK), ``millstream-kafka``
   (confluent-kafka on Millstream) and ``kafka``.
 - PROGRAMS: a folder in which to keep Kafka and its client for the next run, as for
-  ``make bench-peers``.
+  ``make bench NAME=peers``.
 
 The systems take turns. All servers keep running, so that Kafka's stay warm. The exit status is 1 if
 a system could not be installed or a measurement failed.

@@ -1,5 +1,6 @@
-"""``make fuzz``: checks that every parser that runs before authentication, the client's transport,
-the Kafka request parsers, the batch codecs and the query parser either parse or reject any input.
+"""``make campaign NAME=fuzz``: checks that every parser that runs before authentication, the
+client's transport, the Kafka request parsers, the batch codecs and the query parser either parse or
+reject any input.
 
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
 time for all checks, and each gets at least a second. INPUT names the file of a failing input,
@@ -84,7 +85,7 @@ def main() -> int:
         progress(f"{name}: {inputs[name]} inputs")
         if failed is not None:
             failures.append(failed)
-            progress(f"to reproduce the failure: make fuzz INPUT={failed}")
+            progress(f"to reproduce the failure: make campaign NAME=fuzz INPUT={failed}")
     if not failures:
         shutil.rmtree(folder)
     print_result(

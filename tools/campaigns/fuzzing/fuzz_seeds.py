@@ -1,4 +1,4 @@
-"""The seed corpus of ``make fuzz``: one valid input for each check."""
+"""The seed corpus of ``make campaign NAME=fuzz``: one valid input for each check."""
 
 import gzip
 

@@ -1,4 +1,4 @@
-"""The targets of ``make fuzz``, and the properties that must hold for any input.
+"""The targets of ``make campaign NAME=fuzz``, and the properties that must hold for any input.
 
 A check fails if a parser raises an undocumented exception, if more bytes are buffered than were
 sent, or if a call outlives its connection. Connections run in virtual time.

@@ -1,4 +1,4 @@
-"""The target of ``make fuzz`` for JWTs."""
+"""The target of ``make campaign NAME=fuzz`` for JWTs."""
 
 import json
 from contextlib import suppress

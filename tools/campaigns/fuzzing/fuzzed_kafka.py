@@ -1,4 +1,5 @@
-"""The checks of ``make fuzz`` for Kafka requests and batches, and their seed inputs."""
+"""The checks of ``make campaign NAME=fuzz`` for Kafka requests and batches, and their seed
+inputs."""
 
 from contextlib import suppress
 from random import Random

@@ -1,4 +1,4 @@
-"""The check of ``make fuzz`` for the parsers of credentials, and its seed input."""
+"""The check of ``make campaign NAME=fuzz`` for the parsers of credentials, and its seed input."""
 
 from base64 import b64encode
 from contextlib import suppress

@@ -1,5 +1,5 @@
-"""The checks of ``make fuzz`` for everything that a client without credentials can reach on the
-gRPC port and the admin port, and their seed inputs."""
+"""The checks of ``make campaign NAME=fuzz`` for everything that a client without credentials can
+reach on the gRPC port and the admin port, and their seed inputs."""
 
 import asyncio
 import gzip

@@ -1,4 +1,5 @@
-"""The process in which atheris runs one of the checks of ``fuzzed``, for ``make fuzz``.
+"""The process in which atheris runs one of the checks of ``fuzzed``, for
+``make campaign NAME=fuzz``.
 
 Usage: python -m tools.campaigns.fuzzing.fuzzer CHECK …, followed by libFuzzer's own options and
 folders.

@@ -1,4 +1,4 @@
-"""Runs a connection of ``make fuzz`` without a socket, in virtual time."""
+"""Runs a connection of ``make campaign NAME=fuzz`` without a socket, in virtual time."""
 
 import asyncio
 from types import SimpleNamespace

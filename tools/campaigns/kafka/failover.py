@@ -1,4 +1,5 @@
-"""``make kafka-failover``: kills leaders and coordinators while Kafka clients are running.
+"""``make campaign NAME=kafka-failover``: kills leaders and coordinators while Kafka clients are
+running.
 
 For each client, ROUNDS times, a partition's leader and then the group's coordinator are killed with
 ``kill -9``. The exit code is 1 if any record failed, or was lost, duplicated or reordered. The

@@ -1,4 +1,5 @@
-"""``make kafka-spark``: Spark Structured Streaming reads one topic and writes another.
+"""``make campaign NAME=kafka-spark``: Spark Structured Streaming reads one topic and writes
+another.
 
 The job runs twice, the second time from its checkpoint, and every record must arrive exactly once.
 Spark is a download of half a gigabyte, and PROGRAMS names a folder in which to keep it for the next

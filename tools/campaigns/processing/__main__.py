@@ -1,4 +1,5 @@
-"""``make processing``: checks that ``process`` gives each input one output or one dead letter.
+"""``make campaign NAME=processing``: checks that ``process`` gives each input one output or one
+dead letter.
 
 Blocking and asyncio workers share a group for SECONDS, while RATE records per second arrive. Their
 handlers raise exceptions and outlast the transaction timeout. Workers and nodes are killed and

@@ -1,13 +1,15 @@
-"""``make quorum-changes``: grows, shrinks and replaces the metadata quorum under load and faults.
+"""``make campaign NAME=quorum-changes``: grows, shrinks and replaces the metadata quorum under load
+and faults.
 
 One voter becomes three, then five, then three. One of them changes its address, and each is then
 replaced, the last one by a node that reuses a removed id. Metadata nodes are killed or partitioned
 during every change, and a change that fails is repeated. Finally, all voters and a broker are
 restarted, although no node in the broker's ``controller.quorum.voters`` is left.
 
-Producers, a consumer group and the metadata clients of ``make raft-kill`` run throughout. The
-metadata must be linearizable, no acknowledged record may be lost, duplicated or reordered, no
-committed offset may go back, and every voter must have the expected membership after each change.
+Producers, a consumer group and the metadata clients of ``make campaign NAME=raft-kill`` run
+throughout. The metadata must be linearizable, no acknowledged record may be lost, duplicated or
+reordered, no committed offset may go back, and every voter must have the expected membership after
+each change.
 
 SEED selects the faults. The files of a run are kept if it fails.
 """

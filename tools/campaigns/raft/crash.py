@@ -1,4 +1,4 @@
-"""``make raft-crash``: simulates power loss at every file operation of the voters.
+"""``make campaign NAME=raft-crash``: simulates power loss at every file operation of the voters.
 
 A round first runs each of two scripts without a crash, to list each voter's file operations. One
 script covers formatting, elections, appends, conflicting entries, snapshots, snapshot transfers and

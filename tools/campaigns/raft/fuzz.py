@@ -1,5 +1,5 @@
-"""``make raft-fuzz``: runs random schedules on the real Raft core, and checks that no acknowledged
-entry is lost.
+"""``make campaign NAME=raft-fuzz``: runs random schedules on the real Raft core, and checks that no
+acknowledged entry is lost.
 
 Variables:
 

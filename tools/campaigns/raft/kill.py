@@ -1,4 +1,5 @@
-"""``make raft-kill``: kills, pauses and corrupts the voters of the metadata quorum under load.
+"""``make campaign NAME=raft-kill``: kills, pauses and corrupts the voters of the metadata quorum
+under load.
 
 Clients write and read through the public metadata API throughout. Afterwards, every acknowledged
 write must be present, the history of every register must be linearizable, and no request may have

@@ -1,5 +1,5 @@
-"""``make power-loss``: simulates power loss while clients produce, and checks that acknowledged
-records survive.
+"""``make campaign NAME=power-loss``: simulates power loss while clients produce, and checks that
+acknowledged records survive.
 
 Each seeded schedule cuts the power several times, to all nodes or to one broker after another,
 sometimes just after killing processes. The topics have one or three replicas and use both flush

@@ -1,4 +1,4 @@
-"""``make kafka-messages``."""
+"""``make generate NAME=kafka-messages``."""
 
 from tools.generators.kafka_messages.files import ROOT, generate
 

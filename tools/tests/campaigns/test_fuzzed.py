@@ -1,4 +1,4 @@
-"""The checks of ``make fuzz`` pass for its seed inputs."""
+"""The checks of ``make campaign NAME=fuzz`` pass for its seed inputs."""
 
 from contextlib import suppress
 

@@ -1,4 +1,5 @@
-"""`make ecosystem` runs what docs/kafka-frameworks.md shows, so the page must keep its shape."""
+"""`make campaign NAME=ecosystem` runs what docs/kafka-frameworks.md shows, so the page must keep
+its shape."""
 
 import pytest
 

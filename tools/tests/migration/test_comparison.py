@@ -1,4 +1,5 @@
-"""The comparison of ``make migration`` detects every kind of difference between two clusters."""
+"""The comparison of ``make campaign NAME=migration`` detects every kind of difference between two
+clusters."""
 
 from dataclasses import replace
 

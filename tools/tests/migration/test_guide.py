@@ -1,4 +1,5 @@
-"""The guide, the files in deploy/mirrormaker and ``make migration`` agree with each other."""
+"""The guide, the files in deploy/mirrormaker and ``make campaign NAME=migration`` agree with each
+other."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""The keywords of the clients, for editors and type checkers. Written by ``make reference``."""
+"""The keywords of the clients, for editors and type checkers. Written by ``make generate``."""
 
 from collections.abc import Callable, Sequence
 from os import PathLike

@@ -1,6 +1,6 @@
 # Alert rules for a Prometheus that scrapes the admin ports of Millstream's nodes. See also docs/troubleshooting.md.
 # With several clusters, the scrape configuration must give the nodes of each one the label "cluster" or "millstream_cluster".
-# After a change, run `make alerts`.
+# After a change, run `make generate NAME=alerts`.
 groups:
   - name: millstream
     rules:

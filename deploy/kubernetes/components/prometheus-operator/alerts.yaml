@@ -1,4 +1,4 @@
-# Generated from deploy/prometheus/alerts.yml by `make alerts`.
+# Generated from deploy/prometheus/alerts.yml by `make generate NAME=alerts`.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

@@ -6,8 +6,8 @@ of the read. The pause is short on an idle machine. On a busy machine it leaves 
 records. There are no pauses while no records arrive.
 """
 
-# The length of a pause as a multiple of the read's duration. `make backlog` measures the effect on
-# both old and new records.
+# The length of a pause as a multiple of the read's duration. `make bench NAME=backlog` measures the
+# effect on both old and new records.
 _PAUSES = 10
 # However busy the machine is, old records may be read at this rate, and at twice the rate of new
 # records. Otherwise a consumer would never catch up.

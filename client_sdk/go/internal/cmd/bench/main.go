@@ -1,6 +1,6 @@
 //go:build unix
 
-// Bench runs one workload of `make bench` as tools/benchmarks/client.py does for Python. It reads
+// Bench runs one workload of `make bench NAME=throughput` as tools/benchmarks/client.py does for Python. It reads
 // the workload as JSON from stdin and prints what it measured.
 package main
 

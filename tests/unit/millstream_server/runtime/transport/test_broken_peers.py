@@ -99,7 +99,8 @@ BEGUN = frame(HEADERS, END_HEADERS, 1, REQUEST)
 async def test_a_broken_protocol_ends_the_connection(
     port: int, data: bytes, code: int, message: str
 ) -> None:
-    """CVE-2026-27889: a malformed frame crashed NATS before a login. See also ``make fuzz``."""
+    """CVE-2026-27889: a malformed frame crashed NATS before a login. See also
+    ``make campaign NAME=fuzz``."""
     found = await refusal(port, data)
     assert found[0] == code
     assert message in found[1]
