@@ -210,7 +210,7 @@ class Channel(grpc.aio.Channel):
             soon(call.fail, grpc.StatusCode.CANCELLED, "Channel closed!")
         elif self._state is _S.TRANSIENT_FAILURE and not call.wait_for_ready:
             asyncio.get_running_loop().call_soon(self._refuse, call)
-        elif self._connection is not None and self._connection.has_room:
+        elif self._connection is not None and self._connection.can_open_stream:
             call.connected(self._connection)
         else:
             self._waiting[call] = None
@@ -276,14 +276,14 @@ class Channel(grpc.aio.Channel):
     async def _open(self) -> ClientConnection:
         """Connect to the first address of the host that responds. Raises OSError."""
         failure = OSError("the host name resolves to no address")
-        for family, place in await resolve(self._host, self._port):
+        for family, socket_address in await resolve(self._host, self._port):
             try:
-                return await self._open_to(family, place)
+                return await self._open_to(family, socket_address)
             except OSError as error:
                 failure = error
         raise failure
 
-    async def _open_to(self, family: int, place: Any) -> ClientConnection:
+    async def _open_to(self, family: int, socket_address: Any) -> ClientConnection:
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
         # Mark the exception as retrieved, because the connection may be lost before the future is
@@ -304,7 +304,7 @@ class Channel(grpc.aio.Channel):
         endpoint = socket.socket(family, socket.SOCK_STREAM)
         try:
             endpoint.setblocking(False)
-            await loop.sock_connect(endpoint, place)
+            await loop.sock_connect(endpoint, socket_address)
             await loop.create_connection(
                 lambda: connection,
                 sock=endpoint,
@@ -332,7 +332,7 @@ class Channel(grpc.aio.Channel):
 
     def _serve_waiting(self) -> None:
         connection = self._connection
-        while self._waiting and connection is not None and connection.has_room:
+        while self._waiting and connection is not None and connection.can_open_stream:
             call = next(iter(self._waiting))
             del self._waiting[call]
             call.connected(connection)

@@ -84,7 +84,7 @@ class ClientCall:
         # These flags are set when the call has a stream, when the headers have arrived, and when
         # the call has finished. Finishing the call sets all three.
         self._begun = _Flag(self._loop)
-        self._answered = _Flag(self._loop)
+        self._headers_arrived = _Flag(self._loop)
         self._ended = _Flag(self._loop)
         self._callbacks: list[Callable[[Any], None]] = []
         self._on_response: OnResponse | None = None
@@ -136,11 +136,11 @@ class ClientCall:
             found = dict(fields)
             if found.get(b":status") != b"200":
                 code, details = read_status(fields)
-                self._give_up(code, details, self._responded(code, details))
+                self._abort(code, details, self._responded(code, details))
                 return
             self._responded(_S.OK, "")
             self._initial = fields
-            self._answered.set()
+            self._headers_arrived.set()
 
     def _responded(self, code: grpc.StatusCode, details: str) -> Fields:
         return [] if self._on_response is None else self._on_response(code, details)
@@ -158,7 +158,7 @@ class ClientCall:
 
     def message_refused(self, fault: MessageFault) -> None:
         """See ``StreamOwner``."""
-        self._give_up(fault.code, str(fault))
+        self._abort(fault.code, str(fault))
 
     def data_ended(self) -> None:
         """Handle a stream that ended without trailers, and therefore without a status."""
@@ -166,15 +166,15 @@ class ClientCall:
 
     def fail(self, code: grpc.StatusCode, details: str, trailing: Fields | None = None) -> None:
         """Fail the call locally with this status."""
-        self._give_up(code, details, trailing)
+        self._abort(code, details, trailing)
 
     def _deadline_passed(self) -> None:
-        self._give_up(_S.DEADLINE_EXCEEDED, "Deadline Exceeded")
+        self._abort(_S.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
-    def _give_up(self, code: grpc.StatusCode, details: str, trailing: Fields | None = None) -> None:
+    def _abort(self, code: grpc.StatusCode, details: str, trailing: Fields | None = None) -> None:
         if self._status is None:
             if self._connection is not None and self._stream is not None:
-                self._connection.give_up(self._stream, ErrorCode.CANCEL)
+                self._connection.abort_stream(self._stream, ErrorCode.CANCEL)
             self._end(code, details, trailing or [])
 
     def _end(self, code: grpc.StatusCode, details: str, trailing: Fields) -> None:
@@ -187,12 +187,12 @@ class ClientCall:
             self._feeding.cancel()
         if self._stream is not None and self._connection is not None:
             if self._stream.outbox.parts:  # the server reads no more requests
-                self._connection.give_up(self._stream, ErrorCode.CANCEL)
+                self._connection.abort_stream(self._stream, ErrorCode.CANCEL)
             elif not self._half_closed:
                 self._stream.finish()
         self._half_closed = True
         self._channel.ended(self)
-        for flag in (self._begun, self._answered, self._ended):
+        for flag in (self._begun, self._headers_arrived, self._ended):
             flag.set()
         callbacks, self._callbacks = self._callbacks, []
         for callback in callbacks:
@@ -205,7 +205,7 @@ class ClientCall:
         if self._status is not None:
             return False
         self._cancelled_here = True
-        self._give_up(_S.CANCELLED, "Locally cancelled by application!")
+        self._abort(_S.CANCELLED, "Locally cancelled by application!")
         return True
 
     def cancelled(self) -> bool:
@@ -231,7 +231,7 @@ class ClientCall:
 
     async def initial_metadata(self) -> grpc.aio.Metadata:
         """See ``grpc.aio.Call``."""
-        await self._answered.wait()
+        await self._headers_arrived.wait()
         return grpc.aio.Metadata(*metadata_of(self._initial or []))
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
@@ -280,7 +280,7 @@ class ClientCall:
     def _encode(self, message: Any) -> bytes:
         data: bytes = self._serialize(message) if self._serialize is not None else message
         if self._send_bytes_max and len(data) > self._send_bytes_max:
-            self._give_up(
+            self._abort(
                 _S.RESOURCE_EXHAUSTED,
                 f"Sent message larger than max ({len(data)} vs. {self._send_bytes_max})",
             )
@@ -382,9 +382,9 @@ class ClientCall:
         return self._messages()
 
     def __await__(self) -> Generator[Any, None, Any]:
-        return self._answer().__await__()
+        return self._unary_response().__await__()
 
-    async def _answer(self) -> Any:
+    async def _unary_response(self) -> Any:
         try:
             await self._ended.wait()
         except asyncio.CancelledError:

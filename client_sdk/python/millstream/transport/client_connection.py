@@ -44,15 +44,15 @@ class ClientConnection(Connection):
         limits: Limits,
         held: HeldBytes,
         on_ready: Callable[[], None],
-        on_room: Callable[[], None],
+        on_stream_available: Callable[[], None],
         on_lost: Callable[[str], None],
     ) -> None:
-        """``on_ready`` is called when the server's settings have arrived, ``on_room`` when another
-        stream may be available, and ``on_lost`` when no more streams can be opened on this
-        connection."""
+        """``on_ready`` is called when the server's settings have arrived, ``on_stream_available``
+        when another stream may be available, and ``on_lost`` when no more streams can be opened on
+        this connection."""
         super().__init__(limits, held)
         self._on_ready = on_ready
-        self._on_room = on_room
+        self._on_stream_available = on_stream_available
         self._on_lost = on_lost
         self._next_id = 1
         self._streams_max = STREAM_ID_MAX
@@ -95,7 +95,7 @@ class ClientConnection(Connection):
         self._on_ready()
 
     @property
-    def has_room(self) -> bool:
+    def can_open_stream(self) -> bool:
         """True if another stream can be opened now."""
         return len(self.streams) < self._streams_max and not self.draining and not self.ended
 
@@ -121,7 +121,7 @@ class ClientConnection(Connection):
             self._drain("all stream ids are used")
         return stream
 
-    def give_up(self, stream: Stream, code: ErrorCode) -> None:
+    def abort_stream(self, stream: Stream, code: ErrorCode) -> None:
         """Reset a stream that the server has not ended yet."""
         if self.streams.pop(stream.stream_id, None) is not None:
             self.reset(stream.stream_id, code)
@@ -134,9 +134,9 @@ class ClientConnection(Connection):
         endpoint = None if self.transport is None else self.transport.get_extra_info("socket")
         if endpoint is not None and endpoint.fileno() >= 0:
             # The descriptor number must stay in use, because asyncio closes it later.
-            nothing = os.open(os.devnull, os.O_RDWR)
-            os.dup2(nothing, endpoint.fileno(), inheritable=False)
-            os.close(nothing)
+            null_descriptor = os.open(os.devnull, os.O_RDWR)
+            os.dup2(null_descriptor, endpoint.fileno(), inheritable=False)
+            os.close(null_descriptor)
 
     def _headers_received(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
         stream = self.streams.get(stream_id)
@@ -157,11 +157,11 @@ class ClientConnection(Connection):
     def _setting_received(self, key: int, value: int) -> None:
         if key == MAX_CONCURRENT_STREAMS:
             self._streams_max = value
-            self._on_room()
+            self._on_stream_available()
 
     def _goaway_received(self, last_stream_id: int, code: int, message: str) -> None:
         reason = message or "the server accepts no more calls"
-        for stream_id in [one for one in self.streams if one > last_stream_id]:
+        for stream_id in [open_id for open_id in self.streams if open_id > last_stream_id]:
             self.streams.pop(stream_id).lost(ErrorCode.REFUSED_STREAM, reason)
         self._drain(reason)
 
@@ -176,7 +176,7 @@ class ClientConnection(Connection):
         if self.draining and not self.streams:
             self.loop.call_soon(self.close)
         else:
-            self._on_room()
+            self._on_stream_available()
 
     def _lost(self, reason: str) -> None:
         if self._host_check is not None:

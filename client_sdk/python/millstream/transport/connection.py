@@ -145,7 +145,7 @@ class Connection(asyncio.BufferedProtocol):
         if endpoint is not None and endpoint.family in (socket.AF_INET, socket.AF_INET6):
             _set_options(endpoint)
         self.outbox.control(self._greeting())
-        self.window.give_back()
+        self.window.replenish()
         if self.limits.keepalive_s:
             self._keepalive = self.loop.call_later(self.limits.keepalive_s, self._ping_if_silent)
 
@@ -256,7 +256,7 @@ class Connection(asyncio.BufferedProtocol):
         stream = self.streams.get(stream_id)
         if stream is None:
             self.window.received(flow_bytes)
-            self.window.give_back()
+            self.window.replenish()
             self._check_known(stream_id, "DATA")
             if stream_id not in self._abandoned:
                 self.reset(stream_id, ErrorCode.STREAM_CLOSED)

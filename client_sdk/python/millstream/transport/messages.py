@@ -11,8 +11,8 @@ _PREFIX = struct.Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
 _plain = struct.Struct(">xI").pack
 # A message is small if it has at most these sizes before and after decompression.
-_SMALL_PACKED_BYTES_MAX = 4 * 1024
-_SMALL_UNPACKED_BYTES_MAX = 256 * 1024
+_SMALL_COMPRESSED_BYTES_MAX = 4 * 1024
+_SMALL_DECOMPRESSED_BYTES_MAX = 256 * 1024
 # A body is kept in parts, because many large buffers that grow side by side fragment the heap.
 _BODY_PART_BYTES = 64 * 1024
 
@@ -30,12 +30,12 @@ class MessageFault(Exception):
         self.before: list[bytes] = []
 
     @classmethod
-    def cut_off(cls) -> "MessageFault":
+    def truncated(cls) -> "MessageFault":
         """Create the error for a stream that ended in the middle of a message."""
         return cls(grpc.StatusCode.INTERNAL, "the stream ended within a message")
 
 
-class Packed(bytes):
+class Compressed(bytes):
     """A message that is still compressed. It is decompressed only when it is read, because a few
     bytes can expand to millions, and flow control counts only the compressed size."""
 
@@ -65,12 +65,12 @@ def decompress_if_small(decompress: Decompress, data: bytes, bytes_max: int) -> 
     """Decompress a message, or return None if that would take too long for an event loop. The
     compressed size does not decide this alone, because zstd can expand 2 KiB to 64 MiB. Raises
     MessageFault."""
-    if len(data) > _SMALL_PACKED_BYTES_MAX:
+    if len(data) > _SMALL_COMPRESSED_BYTES_MAX:
         return None
-    return _unpack_up_to(decompress, data, min(bytes_max, _SMALL_UNPACKED_BYTES_MAX))
+    return _decompress_up_to(decompress, data, min(bytes_max, _SMALL_DECOMPRESSED_BYTES_MAX))
 
 
-def _unpack_up_to(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
+def _decompress_up_to(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
     try:
         return decompress(data, bytes_max)
     except MessageFault as fault:
@@ -88,7 +88,7 @@ def too_large(size: int, bytes_max: int) -> MessageFault:
     )
 
 
-def _lasting(view: memoryview) -> bytes:
+def _to_bytes(view: memoryview) -> bytes:
     """Return the bytes of a view, without copying if the view covers a whole ``bytes`` object."""
     whole = view.obj
     return whole if type(whole) is bytes and len(whole) == len(view) else bytes(view)
@@ -119,7 +119,7 @@ class MessageReader:
 
     def feed(self, data: memoryview) -> list[bytes]:
         """Consume input and return the messages that it completes. Compressed messages are returned
-        as ``Packed``. Raises MessageFault."""
+        as ``Compressed``. Raises MessageFault."""
         size = len(data)
         if not self._head and size >= PREFIX_BYTES:
             flag, length = _PREFIX.unpack_from(data)
@@ -144,7 +144,7 @@ class MessageReader:
             self._have += len(taken)
             if self._have < self._want:
                 if taken:
-                    self._parts.append(_lasting(taken))
+                    self._parts.append(_to_bytes(taken))
                 return messages
             if self._parts:
                 messages.append(self._end(b"".join((*self._parts, taken))))
@@ -154,7 +154,7 @@ class MessageReader:
     def last(self) -> bytes:
         """Return the message that the ``partial_bytes`` form at the end of the stream. Raises
         MessageFault, since a gRPC message is then incomplete."""
-        raise MessageFault.cut_off()
+        raise MessageFault.truncated()
 
     def _begin(self) -> None:
         flag, self._want = _PREFIX.unpack(self._head)
@@ -172,19 +172,19 @@ class MessageReader:
     def _end(self, message: bytes) -> bytes:
         compressed = self._head[0]
         self._head, self._parts, self._have, self._want = b"", [], 0, -1
-        return Packed(message) if compressed else message
+        return Compressed(message) if compressed else message
 
-    def unpack(self, message: Packed) -> bytes:
+    def decompress(self, message: Compressed) -> bytes:
         """Decompress a message. Raises MessageFault."""
         assert self._decompress is not None  # otherwise ``_begin`` would have rejected it
         return self._decompress(message, self.bytes_max)
 
-    def unpack_up_to(self, message: Packed, bytes_max: int) -> bytes | None:
+    def decompress_up_to(self, message: Compressed, bytes_max: int) -> bytes | None:
         """Decompress a message, or return None if it is larger. Raises MessageFault."""
         assert self._decompress is not None
-        return _unpack_up_to(self._decompress, message, min(bytes_max, self.bytes_max))
+        return _decompress_up_to(self._decompress, message, min(bytes_max, self.bytes_max))
 
-    def decompress_if_small(self, message: Packed) -> bytes | None:
+    def decompress_if_small(self, message: Compressed) -> bytes | None:
         """See the function ``decompress_if_small``."""
         assert self._decompress is not None
         return decompress_if_small(self._decompress, message, self.bytes_max)

@@ -50,7 +50,9 @@ def _look_up(host: str, port: int, flags: int = 0) -> Addresses:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
     finally:
         _running.discard(lookup)
-    return list(dict.fromkeys((family, place) for family, _, _, _, place in found))
+    return list(
+        dict.fromkeys((family, socket_address) for family, _, _, _, socket_address in found)
+    )
 
 
 async def resolve(host: str, port: int) -> Addresses:
@@ -60,30 +62,30 @@ async def resolve(host: str, port: int) -> Addresses:
     with contextlib.suppress(OSError):
         return _look_up(host, port, socket.AI_NUMERICHOST)
     loop = asyncio.get_running_loop()
-    answer: asyncio.Future[Addresses] = loop.create_future()
+    result: asyncio.Future[Addresses] = loop.create_future()
 
-    def tell(found: Addresses | None, error: OSError | None) -> None:
-        if answer.done():  # the caller was cancelled
+    def deliver(found: Addresses | None, error: OSError | None) -> None:
+        if result.done():  # the caller was cancelled
             return
         if found is None:
-            answer.set_exception(error or OSError("no address"))
+            result.set_exception(error or OSError("no address"))
         else:
-            answer.set_result(found)
+            result.set_result(found)
 
-    def look() -> None:
+    def run_lookup() -> None:
         found, failure = None, None
         try:
             found = _look_up(host, port)
         except OSError as error:
             failure = error
         with contextlib.suppress(RuntimeError):  # the loop was closed meanwhile
-            loop.call_soon_threadsafe(tell, found, failure)
+            loop.call_soon_threadsafe(deliver, found, failure)
 
     try:
-        Thread(target=look, name=f"look up {host}", daemon=True).start()
+        Thread(target=run_lookup, name=f"look up {host}", daemon=True).start()
     except RuntimeError:  # Python starts no more threads while the program exits
         return _look_up(host, port)
-    return await answer
+    return await result
 
 
 def split_address(address: str) -> tuple[str, int]:

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 from millstream.transport.frame_reader import LISTENED_BYTES_MAX, Listeners, listener_key
 from millstream.transport.frames import ErrorCode, StreamFault
-from millstream.transport.messages import PREFIX_BYTES, MessageFault, MessageReader, Packed
+from millstream.transport.messages import PREFIX_BYTES, Compressed, MessageFault, MessageReader
 from millstream.transport.outbox import Outbox, StreamOutbox
 from millstream.transport.serial_thread import SerialThread
 from millstream.transport.tracebacks import without_tracebacks
@@ -16,7 +16,7 @@ from millstream.transport.windows import ConnectionWindow, StreamWindow
 # ``send`` returns without waiting while less than this many bytes are queued.
 _AHEAD_BYTES = 64 * 1024
 # A server decompresses larger messages one at a time.
-_CONCURRENT_UNPACKED_BYTES_MAX = 1024 * 1024
+_CONCURRENT_DECOMPRESSED_BYTES_MAX = 1024 * 1024
 
 #: Handles a parsed message, and returns True to stop the reading.
 Handle = Callable[[Any], bool | None]
@@ -41,6 +41,7 @@ class Stream:
 
     __slots__ = (
         "_closed",
+        "_decompression_thread",
         "_ending",
         "_inbox",
         "_key",
@@ -51,7 +52,6 @@ class Stream:
         "_reader",
         "_reading",
         "_refused",
-        "_unpacker",
         "_window",
         "_writing",
         "outbox",
@@ -71,11 +71,11 @@ class Stream:
         reader: MessageReader,
         on_closed: Callable[["Stream"], None],
         listeners: Listeners,
-        unpacker: SerialThread | None = None,
+        decompression_thread: SerialThread | None = None,
     ) -> None:
         """``on_closed`` is called when both sides have ended the stream. The streams of a server
-        share an ``unpacker``, so that its memory does not grow with the number of senders."""
-        self._unpacker = unpacker
+        share a ``decompression_thread``, so that more senders do not need more memory."""
+        self._decompression_thread = decompression_thread
         self.stream_id = stream_id
         # None once the stream is closed.
         self.owner: StreamOwner | None = owner
@@ -210,10 +210,10 @@ class Stream:
             if not self._inbox:
                 return None
         message = self._inbox[0]
-        if type(message) is Packed:
+        if type(message) is Compressed:
             # The message stays in the inbox meanwhile, so that flow control still counts it.
             try:
-                message = await self._unpacked(message)
+                message = await self._decompressed(message)
             except MessageFault:
                 self._remove_first()
                 raise
@@ -225,14 +225,20 @@ class Stream:
         if not self._closed:
             self._window.read(size + PREFIX_BYTES)
 
-    async def _unpacked(self, message: Packed) -> bytes:
+    async def _decompressed(self, message: Compressed) -> bytes:
         reader = self._reader
         if (small := reader.decompress_if_small(message)) is not None:
             return small
-        if self._unpacker is None:
-            return await asyncio.to_thread(reader.unpack, message)
-        data = await asyncio.to_thread(reader.unpack_up_to, message, _CONCURRENT_UNPACKED_BYTES_MAX)
-        return await self._unpacker.run(lambda: reader.unpack(message)) if data is None else data
+        if self._decompression_thread is None:
+            return await asyncio.to_thread(reader.decompress, message)
+        data = await asyncio.to_thread(
+            reader.decompress_up_to, message, _CONCURRENT_DECOMPRESSED_BYTES_MAX
+        )
+        return (
+            await self._decompression_thread.run(lambda: reader.decompress(message))
+            if data is None
+            else data
+        )
 
     async def send(self, message: bytes) -> None:
         """Send a message, and wait while too much data is queued. A message that is sent after the

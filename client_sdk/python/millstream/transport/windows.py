@@ -39,7 +39,7 @@ class HeldBytes:
         return self.bytes > self._bytes_max
 
     def wait(self, connection: "ConnectionWindow") -> None:
-        """Call the connection's ``give_back`` when memory may be available again."""
+        """Call the connection's ``replenish`` when memory may be available again."""
         self._waiting[connection] = None
 
     def add(self, size: int) -> None:
@@ -54,7 +54,7 @@ class HeldBytes:
         oldest."""
         waiting, self._waiting = self._waiting, {}
         for connection in waiting:
-            connection.give_back()
+            connection.replenish()
 
 
 class ConnectionWindow:
@@ -115,17 +115,17 @@ class ConnectionWindow:
         return True
 
     def wait(self, stream: "StreamWindow") -> None:
-        """Call the stream's ``give_back`` when memory may be available again."""
+        """Call the stream's ``replenish`` when memory may be available again."""
         self.waiting[stream] = None
         self.held.wait(self)
 
-    def give_back(self) -> None:
+    def replenish(self) -> None:
         """Replenish the windows of the connection and its waiting streams, as far as the memory
         limits allow."""
         if self.waiting:
             waiting, self.waiting = self.waiting, {}
             for stream in waiting:
-                stream.give_back()
+                stream.replenish()
         wanted = self._size
         if self.held.too_many or self.bytes > self._size:
             self.held.wait(self)
@@ -177,11 +177,11 @@ class StreamWindow:
         connection = self._connection
         connection.left -= size
         if self._owed > self._size or connection.left < 0:
-            whose = (
+            scope = (
                 f"of stream {self.stream_id}" if self._owed > self._size else "of the connection"
             )
             raise ConnectionFault(
-                ErrorCode.FLOW_CONTROL_ERROR, f"the peer exceeded the flow-control window {whose}"
+                ErrorCode.FLOW_CONTROL_ERROR, f"the peer exceeded the flow-control window {scope}"
             )
 
     def passed(self, size: int) -> None:
@@ -204,9 +204,9 @@ class StreamWindow:
         if partial or self._partial:
             self._note_partial(complete, partial)
         if self._owed >= self._part:
-            self.give_back()
+            self.replenish()
         if connection.left <= connection.low:
-            connection.give_back()
+            connection.replenish()
 
     def _note_partial(self, complete: int, partial: int) -> None:
         if self._partial and (complete or not partial):
@@ -225,11 +225,11 @@ class StreamWindow:
         if connection.on_read is not None:
             connection.on_read()
         if self._owed >= self._part:
-            self.give_back()
+            self.replenish()
         if connection.left <= connection.low or connection.waiting:
-            connection.give_back()
+            connection.replenish()
 
-    def give_back(self) -> None:
+    def replenish(self) -> None:
         """Replenish the window, if an update is due and the memory limits allow it."""
         if self._owed < self._part or self._unread > self._size // 2:
             return
@@ -248,7 +248,7 @@ class StreamWindow:
         if self._connection.on_read is not None:
             self._connection.on_read()
         self._unread = self._partial = self._owed = 0
-        self._connection.give_back()
+        self._connection.replenish()
 
     def _stop_growing(self) -> None:
         connection = self._connection

@@ -35,8 +35,8 @@ def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
 
 
 def time_is_up() -> bool:
-    """Return True if the calling task works for a client, and should await ``yield_time_slice``. A loop
-    that never has to wait calls this, since a task cannot be interrupted."""
+    """Return True if the calling task works for a client, and should await ``yield_time_slice``.
+    A loop that never has to wait calls this, since a task cannot be interrupted."""
     share = _share.get()
     return share is not None and share.budget.time_is_up()
 

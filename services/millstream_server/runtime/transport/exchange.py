@@ -93,8 +93,8 @@ class Web(Protocol):
         on_lost: Callable[[Accepted], None],
         pending_logins: PendingLogins | None,
     ) -> Accepted:
-        """Create the server side of an HTTP/1.1 connection. ``pending_logins`` is None unless the server
-        requires a login."""
+        """Create the server side of an HTTP/1.1 connection. ``pending_logins`` is None unless
+        the server requires a login."""
 
     def close(self) -> None:
         """Release all resources, because the server has stopped."""

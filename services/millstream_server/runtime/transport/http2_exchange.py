@@ -24,7 +24,7 @@ class Http2Exchange:
         share: Share,
         end_stream: Callable[[Stream, bytes], None],
         request: Request,
-        answer: HttpHandler,
+        handler: HttpHandler,
     ) -> None:
         self._outbox = connection.outbox
         self._end_stream = end_stream
@@ -42,7 +42,7 @@ class Http2Exchange:
             connection.listeners,
         )
         self._arrived = asyncio.Event()
-        self.task = start_client_task(share, answer(request, self))
+        self.task = start_client_task(share, handler(request, self))
 
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``."""

@@ -53,18 +53,20 @@ class Listener:
             )
         except OSError as error:
             raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
-        both = False
+        is_dual_stack = False
         # Bind IPv6 first, because a socket on the IPv6 wildcard address accepts IPv4 too.
-        for family, place in sorted({(one[0], one[4]) for one in found}, reverse=True):
-            if both and family == socket.AF_INET:
+        for family, socket_address in sorted(
+            {(entry[0], entry[4]) for entry in found}, reverse=True
+        ):
+            if is_dual_stack and family == socket.AF_INET:
                 continue
             listener = socket.socket(family, socket.SOCK_STREAM)
             try:
                 listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
-                    both = place[0] == "::" and socket.has_dualstack_ipv6()
-                    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not both)
-                listener.bind((place[0], port, *place[2:]))
+                    is_dual_stack = socket_address[0] == "::" and socket.has_dualstack_ipv6()
+                    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
+                listener.bind((socket_address[0], port, *socket_address[2:]))
                 listener.listen(_BACKLOG)  # otherwise another program could bind to the port too
             except OSError as error:
                 listener.close()
@@ -86,7 +88,7 @@ class Listener:
         if limiter is not None and self._tls is not None:
             limiter.allow_for_tls()
         for listener in self._sockets:
-            self._spawn(self._accept(listener, partial(self._greet, new_connection, on_failed)))
+            self._spawn(self._accept(listener, partial(self._set_up, new_connection, on_failed)))
 
     async def close(self) -> None:
         """Release the port. Established connections stay open."""
@@ -102,16 +104,18 @@ class Listener:
         task.add_done_callback(self._tasks.discard)
 
     async def _accept(
-        self, listener: socket.socket, greet: Callable[[socket.socket], Coroutine[None, None, None]]
+        self,
+        listener: socket.socket,
+        set_up: Callable[[socket.socket], Coroutine[None, None, None]],
     ) -> None:
         loop = asyncio.get_running_loop()
         while True:
             try:
                 first = (await loop.sock_accept(listener))[0]
                 count = await self._wait_for_space(first)
-                self._spawn(greet(first))
+                self._spawn(set_up(first))
                 for _ in range(count - 1):
-                    self._spawn(greet(listener.accept()[0]))
+                    self._spawn(set_up(listener.accept()[0]))
             except OSError as error:
                 if error.errno in _NOT_LISTENING:
                     return
@@ -133,7 +137,7 @@ class Listener:
             raise
         return min(_ACCEPTED_TOGETHER, self._limiter.space)
 
-    async def _greet(
+    async def _set_up(
         self,
         new_connection: Callable[[], _Connection],
         on_failed: Callable[[_Connection], None],
@@ -163,13 +167,13 @@ class Listener:
             endpoint.close()
             on_failed(connection)
             if isinstance(error, ssl.SSLError | TimeoutError):
-                self._on_refused(peer, f"TLS: {_why(error)}")
+                self._on_refused(peer, f"TLS: {_failure_reason(error)}")
         finally:
             if self._limiter is not None:
                 self._limiter.remove(task)
 
 
-def _why(error: OSError) -> str:
+def _failure_reason(error: OSError) -> str:
     """Describe why a handshake failed, using OpenSSL's message if there is one."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message

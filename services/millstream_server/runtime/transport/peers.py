@@ -27,7 +27,7 @@ def identity_of(certificate: Mapping[str, Any] | None) -> dict[str, list[bytes]]
     is empty without a certificate."""
     if not certificate:
         return {}
-    names = [one for one in certificate.get("subjectAltName", ()) if one[0] in _NAME_KINDS]
+    names = [entry for entry in certificate.get("subjectAltName", ()) if entry[0] in _NAME_KINDS]
     subject = certificate.get("subject", ())
     found = {
         "transport_security_type": [b"ssl"],

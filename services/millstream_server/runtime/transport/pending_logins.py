@@ -1,10 +1,10 @@
-"""Limits the number, the lifetime and the requests of *strangers*: the connections of a server that
-requires a login, until they have presented valid credentials.
+"""Limits the number, the lifetime and the requests of unauthenticated connections, on a server that
+requires a login.
 
-A stranger's requests are *screened* one at a time. The server parses the headers of a request, and
-then reads nothing more from the connection until it has verified their credentials. The body waits
-in the socket meanwhile, so a client may send as much as it likes. After one valid login, the
-connection is an ordinary one.
+Their requests are *screened* one at a time. The server parses the headers of a request, and then
+reads nothing more from the connection until it has verified their credentials. The body waits in
+the socket meanwhile, so a client may send as much as it likes. After one valid login, these limits
+no longer apply to the connection.
 """
 
 import asyncio
@@ -18,11 +18,11 @@ from millstream_server.runtime.transport.connection_limiter import ConnectionLim
 from millstream_server.runtime.transport.peers import address_of
 from millstream_server.runtime.transport.server_call import FindHandler, Handler
 
-# After this time, a stranger accepts no more requests. Its client reconnects when it has one.
+# After this time, a connection accepts no more requests. Its client reconnects when it has one.
 _LIFETIME_S = 30.0
 # How much longer its requests in progress may take.
 _GRACE_S = 10.0
-#: The reason for closing a stranger that ``is_stalled``.
+#: The reason for closing a connection that ``is_stalled``.
 STALLED = "the client has not logged in, and does not read its responses"
 
 
@@ -34,8 +34,8 @@ class _Closed(asyncio.Transport):
         pass
 
 
-#: Replaces the transport of a closed stranger. A connection is freed only by the cycle collector,
-#: which runs rarely, and its TLS buffers would stay in memory until then.
+#: Replaces the transport of a closed connection. The connection is freed only by the cycle
+#: collector, which runs rarely, and its TLS buffers would stay in memory until then.
 CLOSED = _Closed()
 
 
@@ -62,7 +62,7 @@ Screen = Callable[[bytes, bytes, Fields, str], Awaitable[Anonymous | None]]
 
 
 class Closable(Protocol):
-    """The connection of a stranger."""
+    """An unauthenticated connection."""
 
     def shut_down(self) -> None:
         """Finish the requests in progress, then close the connection."""
@@ -72,13 +72,13 @@ class Closable(Protocol):
 
 
 class PendingLogins:
-    """The strangers of one server."""
+    """The unauthenticated connections of one server."""
 
     def __init__(self, screen: Screen, limiter: ConnectionLimiter) -> None:
         self.screen = screen
         self.limiter = limiter
 
-    def add(self, connection: Closable, transport: asyncio.Transport) -> "Stranger | None":
+    def add(self, connection: Closable, transport: asyncio.Transport) -> "PendingLogin | None":
         """Count a new connection. Returns None if its client has a verified certificate."""
         if transport.get_extra_info("peercert"):
             return None

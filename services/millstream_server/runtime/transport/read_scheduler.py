@@ -43,7 +43,7 @@ class ReadScheduler:
         self.transport = transport
         self._window = window
         self.parse = parse
-        self.always_reads_little = False
+        self.always_limits_reads = False
         self._held = False
         #: Input that waits for a round of the time budget.
         self.unparsed = b""
@@ -53,12 +53,12 @@ class ReadScheduler:
         self.sent_s = self._paused_s = self._resumed_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
 
-    def reads_little(self) -> bool:
+    def limits_reads(self) -> bool:
         """Return True if the next read should take at most ``SMALL_READ_BYTES``."""
         window = self._window
-        pressed = self.share.budget.behind or window.held.bytes > _HELD_BYTES_MAX
-        return self.always_reads_little or (
-            pressed and window.bytes - window.unread < SMALL_READ_BYTES // 2
+        is_overloaded = self.share.budget.behind or window.held.bytes > _HELD_BYTES_MAX
+        return self.always_limits_reads or (
+            is_overloaded and window.bytes - window.unread < SMALL_READ_BYTES // 2
         )
 
     def received(self, data: memoryview) -> None:

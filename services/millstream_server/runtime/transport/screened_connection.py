@@ -1,4 +1,4 @@
-"""The server side of an HTTP/2 connection on a server that requires a login: see ``pending_logins``."""
+"""An HTTP/2 connection of a server that requires a login: see ``pending_logins``."""
 
 import asyncio
 from collections.abc import Iterable
@@ -23,13 +23,13 @@ from millstream_server.runtime.transport.server_connection import (
     checked_fields,
 )
 
-# The concurrent streams of a stranger. Its client queues further calls until the login.
+# The concurrent streams before the login. The client queues further calls.
 _STREAMS_MAX = 8
 # A client that has not received the server's settings yet assumes a limit of 100 streams.
 _ABANDONED_MAX = 128
-# A stranger may download large files. It holds about twice this much of them in memory.
+# Large files can be downloaded without a login. A connection buffers about twice this much of them.
 _WRITE_BYTES = 16 * 1024
-# The frames that a stranger may send in a row while its socket is full. On a slow network, a
+# The frames that a client may send in a row while its socket is full. On a slow network, a
 # browser fills the socket with one file, and requests the next ones meanwhile.
 _STALLED_FRAMES_MAX = 24
 
@@ -37,7 +37,7 @@ _STALLED_FRAMES_MAX = 24
 class ScreenedConnection(ServerConnection):
     """Screens each request until one has valid credentials, and is then an ordinary connection.
 
-    The flow-control windows have their usual sizes. A stranger cannot fill them, because its input
+    The flow-control windows have their usual sizes. The client cannot fill them, because its input
     is not read during a screening, and at most one small message is kept for each of its streams.
     """
 
@@ -58,13 +58,13 @@ class ScreenedConnection(ServerConnection):
         if self._pending_login is not None:
             self._abandoned_max = _ABANDONED_MAX
             self._limit_writes(_WRITE_BYTES, _WRITE_BYTES)
-            self._read_scheduler.parse, self._read_scheduler.always_reads_little = (
+            self._read_scheduler.parse, self._read_scheduler.always_limits_reads = (
                 self._parse_frame,
                 True,
             )
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.BaseProtocol``. A stranger is counted until its socket is closed."""
+        """See ``asyncio.BaseProtocol``. A pending login is counted until its socket closes."""
         super().connection_lost(exc)
         if self._pending_login is not None:
             self._pending_login.forget()
@@ -75,7 +75,7 @@ class ScreenedConnection(ServerConnection):
 
     def _log_in(self) -> None:
         self._pending_login, self._abandoned_max = None, self._usual_abandoned_max
-        self._read_scheduler.parse, self._read_scheduler.always_reads_little = self._parse, False
+        self._read_scheduler.parse, self._read_scheduler.always_limits_reads = self._parse, False
         self._limit_writes()
         self.outbox.control(settings_frame({MAX_CONCURRENT_STREAMS: self._streams_max}))
 
@@ -104,7 +104,7 @@ class ScreenedConnection(ServerConnection):
             details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
             self._refuse(stream_id, path, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
         else:
-            self._answer(stream_id, [(b":status", b"431")], end_stream)
+            self._respond_with_headers(stream_id, [(b":status", b"431")], end_stream)
 
     async def _screen(
         self,

@@ -67,14 +67,14 @@ class Server(grpc.aio.Server):
         self.on_closed: Callable[[str], None] = lambda peer: None
         #: Set it before the server starts.
         self.on_failed: OnFailed = lambda *_: None
-        self._unpacker = SerialThread("grpc-unpacker")
+        self._decompression_thread = SerialThread("grpc-decompression")
         self._pending_logins: PendingLogins | None = None
         self._expires: CertificateFilter = lambda names: False
         self._expiries: dict[Accepted, CertificateExpiry] = {}
         self._listeners: list[Listener] = []
         self._connections: dict[Accepted, None] = {}
         # Set whenever a connection ends.
-        self._fewer = asyncio.Event()
+        self._connection_closed = asyncio.Event()
         self._stopped = asyncio.Event()
 
     def add_generic_rpc_handlers(
@@ -125,9 +125,9 @@ class Server(grpc.aio.Server):
     def _new_connection(self) -> Accepted:
         if self._web is None:
             return self._http2(None)
-        answer = partial(self._web.answer, self._find_handler)
-        http1, http2 = partial(self._http1, self._web, answer), partial(self._http2, answer)
-        return self._noted(
+        handler = partial(self._web.answer, self._find_handler)
+        http1, http2 = partial(self._http1, self._web, handler), partial(self._http2, handler)
+        return self._track(
             VersionDetector(http1, http2, self._opened, self._lost, self._pending_logins)
         )
 
@@ -146,15 +146,15 @@ class Server(grpc.aio.Server):
             self._expiries[connection] = CertificateExpiry(certificate, shut_down, close)
             self._expiries[connection].start()
 
-    def _http1(self, web: Web, answer: HttpHandler) -> Accepted:
+    def _http1(self, web: Web, handler: HttpHandler) -> Accepted:
         share = self._budget.new_share()
-        return self._noted(
+        return self._track(
             web.http1_connection(
-                self._limits, self._held, share, answer, self._lost, self._pending_logins
+                self._limits, self._held, share, handler, self._lost, self._pending_logins
             )
         )
 
-    def _http2(self, answer: HttpHandler | None) -> Accepted:
+    def _http2(self, handler: HttpHandler | None) -> Accepted:
         pending_logins = self._pending_logins
         create = (
             ServerConnection
@@ -170,13 +170,13 @@ class Server(grpc.aio.Server):
             self._find_handler,
             self._lost,
             self._on_refused,
-            answer,
-            self._unpacker,
+            handler,
+            self._decompression_thread,
             self.on_failed,
         )
-        return self._noted(connection)
+        return self._track(connection)
 
-    def _noted(self, connection: Accepted) -> Accepted:
+    def _track(self, connection: Accepted) -> Accepted:
         self._connections[connection] = None
         return connection
 
@@ -184,7 +184,7 @@ class Server(grpc.aio.Server):
         self._connections.pop(connection, None)
         if (expiry := self._expiries.pop(connection, None)) is not None:
             expiry.cancel()
-        self._fewer.set()
+        self._connection_closed.set()
         self.on_closed(connection.peer)
 
     def _find_handler(self, method: str, metadata: Any) -> Handler | None:
@@ -208,8 +208,8 @@ class Server(grpc.aio.Server):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(grace):
                     while self._connections:
-                        self._fewer.clear()
-                        await self._fewer.wait()
+                        self._connection_closed.clear()
+                        await self._connection_closed.wait()
         tasks |= self._tasks()
         for connection in tuple(self._connections):
             connection.close()
@@ -217,7 +217,7 @@ class Server(grpc.aio.Server):
             await asyncio.wait(tasks)
         if self._web is not None:
             self._web.close()
-        self._unpacker.close()
+        self._decompression_thread.close()
         self._stopped.set()
 
     def _tasks(self) -> set[asyncio.Task[None]]:

@@ -82,9 +82,14 @@ class CallConnection(Protocol[_Stream]):
         """Send the response headers, which precede the first message."""
 
     def send_status(
-        self, stream: _Stream, code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
+        self,
+        stream: _Stream,
+        code: grpc.StatusCode,
+        details: str,
+        metadata: Fields,
+        trailers_only: bool,
     ) -> None:
-        """End the stream with a status. ``alone`` is True if no headers were sent before."""
+        """End the stream with a status. ``trailers_only`` is True if no headers were sent."""
 
     def call_ended(self, call: "ServerCall[_Stream]") -> None:
         """The handler has returned, and the status is sent."""
@@ -115,7 +120,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._trailing: Any = ()
         self._aborted: grpc.aio.AbortError | None = None
         # True once the status has been sent or the client is gone.
-        self._over = False
+        self._finished = False
         self._cancelled = False
         self._callbacks: list[Callable[[Any], None]] = []
         self._deadline_s: float | None = None
@@ -160,7 +165,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     def _refuse(self, code: grpc.StatusCode, details: str) -> None:
         """Fail the call with this status, and cancel its handler."""
-        if not self._over:
+        if not self._finished:
             self._cancelled = True
             self._send_status(code, details)
             if self.task is not None:
@@ -199,14 +204,14 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     async def _let_client_begin(self) -> None:
         """Wait for the client's first message. grpcio's clients report an internal error if the
         status arrives before they have sent it."""
-        if not self._received and not self._over:
+        if not self._received and not self._finished:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_MESSAGE_S):
                     await self.stream.wait()
 
     async def _handler_failed(self, error: Exception) -> None:
         await self._let_client_begin()
-        if self._over:
+        if self._finished:
             return
         if error is self._aborted:
             self._send_status(self._code, self._details)
@@ -231,12 +236,12 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             or handler.stream_unary
             or handler.stream_stream
         )
-        answer = behaviour(request, self)
-        if inspect.isasyncgen(answer):
-            async for response in answer:
+        result = behaviour(request, self)
+        if inspect.isasyncgen(result):
+            async for response in result:
                 await self.write(response)
             return
-        response = await answer if inspect.isawaitable(answer) else answer
+        response = await result if inspect.isawaitable(result) else result
         if not handler.response_streaming and self._code is _S.OK:
             await self.write(response)
 
@@ -276,7 +281,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     def write_now(self: "ServerCall[Stream]", message: Any) -> bool:
         """Send a response without waiting. Returns False if the caller must send no more until
         ``when_drained``. A response for a finished call is dropped."""
-        if self._over:
+        if self._finished:
             return False
         if not self._headers_sent:
             self._send_headers()
@@ -291,7 +296,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         """See ``grpc.aio.ServicerContext``."""
         if self._aborted is not None:
             raise self._aborted
-        if self._over:
+        if self._finished:
             raise grpc.aio.UsageError("RPC already finished.")
         serialize = self._handler.response_serializer
         data = serialize(message) if serialize is not None else message
@@ -305,7 +310,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         """See ``grpc.aio.ServicerContext``."""
         if self._headers_sent:
             raise grpc.aio.UsageError("Send initial metadata failed: already sent")
-        if self._over:
+        if self._finished:
             raise grpc.aio.UsageError("RPC already finished.")
         self._first_metadata = metadata_fields(tuple(initial_metadata))
         self._send_headers()
@@ -315,7 +320,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._connection.send_headers(self.stream, self._first_metadata)
 
     def _send_status(self, code: grpc.StatusCode, details: str) -> None:
-        if self._over:
+        if self._finished:
             return
         try:
             trailing = metadata_fields(tuple(self._trailing))
@@ -326,7 +331,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._connection.send_status(self.stream, code, details, trailing, not self._headers_sent)
 
     def _end(self) -> None:
-        self._over = True
+        self._finished = True
         if self._timer is not None:
             self._timer.cancel()
         callbacks, self._callbacks = self._callbacks, []
@@ -423,4 +428,4 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     def done(self) -> bool:
         """See ``grpc.aio.ServicerContext``."""
-        return self._over
+        return self._finished

@@ -92,12 +92,12 @@ class ServerConnection(Connection, Accepted):
         find_handler: FindHandler,
         on_lost: Callable[["ServerConnection"], None],
         on_refused: Callable[[str, str], None],
-        answer_web: HttpHandler | None = None,
-        unpacker: SerialThread | None = None,
+        http_handler: HttpHandler | None = None,
+        decompression_thread: SerialThread | None = None,
         on_failed: OnFailed = lambda *_: None,
     ) -> None:
         super().__init__(limits, held)
-        self._unpacker = unpacker
+        self._decompression_thread = decompression_thread
         self._on_failed = on_failed
         self._priority_of = priority_of
         self._share = budget.new_share()
@@ -108,7 +108,7 @@ class ServerConnection(Connection, Accepted):
         # True once the peer is known to be another server, whose input is read without a limit.
         self._unlimited = False
         self._progress_s = self._received_s
-        self._answer_web = answer_web
+        self._http_handler = http_handler
         self._web_tasks: set[asyncio.Task[None]] = set()
         self._streams_max = streams_max
         self._find_handler = find_handler
@@ -164,7 +164,7 @@ class ServerConnection(Connection, Accepted):
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
         buffer = Connection.get_buffer(self, sizehint)
-        if self._unlimited or not self._read_scheduler.reads_little():
+        if self._unlimited or not self._read_scheduler.limits_reads():
             return buffer
         return buffer[:SMALL_READ_BYTES]
 
@@ -234,7 +234,7 @@ class ServerConnection(Connection, Accepted):
         # The origin of a gRPC request is not checked, so that a gRPC-Web proxy works. A web page
         # can reach this code only over TLS, which rules out DNS rebinding, and can use this content
         # type only after a CORS preflight.
-        if self._answer_web is not None and not is_grpc:
+        if self._http_handler is not None and not is_grpc:
             request = Request(
                 found[b":method"],
                 path,
@@ -243,11 +243,11 @@ class ServerConnection(Connection, Accepted):
                 self._auth_context,
                 anonymous,
             )
-            self._accept_web(stream_id, request, self._answer_web, end_stream)
+            self._accept_web(stream_id, request, self._http_handler, end_stream)
             return
         if not is_grpc:
             status = b"405" if found[b":method"] != b"POST" else b"415"
-            self._answer(stream_id, [(b":status", status)], end_stream)
+            self._respond_with_headers(stream_id, [(b":status", status)], end_stream)
             return
         if list_bytes(fields) > HEADER_LIST_BYTES_MAX:
             details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
@@ -284,7 +284,7 @@ class ServerConnection(Connection, Accepted):
             reader,
             self.remove,
             self.listeners,
-            self._unpacker,
+            self._decompression_thread,
         )
         if end_stream:
             call.stream.end_received()
@@ -316,9 +316,9 @@ class ServerConnection(Connection, Accepted):
         return self._urgent_share
 
     def _accept_web(
-        self, stream_id: int, request: Request, answer: HttpHandler, end_stream: bool
+        self, stream_id: int, request: Request, handler: HttpHandler, end_stream: bool
     ) -> None:
-        exchange = Http2Exchange(stream_id, self, self._share, self._end_stream, request, answer)
+        exchange = Http2Exchange(stream_id, self, self._share, self._end_stream, request, handler)
         self.streams[stream_id] = exchange.stream
         self._web_tasks.add(exchange.task)
         exchange.task.add_done_callback(self._web_tasks.discard)
@@ -329,9 +329,11 @@ class ServerConnection(Connection, Accepted):
         self, stream_id: int, path: bytes, code: grpc.StatusCode, details: str, end_stream: bool
     ) -> None:
         self._on_failed(self._peer, path.decode("latin-1"), code, details)
-        self._answer(stream_id, [*_FIRST_FIELDS, *status_fields(code, details, [])], end_stream)
+        self._respond_with_headers(
+            stream_id, [*_FIRST_FIELDS, *status_fields(code, details, [])], end_stream
+        )
 
-    def _answer(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
+    def _respond_with_headers(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
         block = encode_fields(fields)
         self.outbox.control(header_frames(stream_id, block, self.outbox.frame_max, end_stream=True))
         if not end_stream:
@@ -363,7 +365,12 @@ class ServerConnection(Connection, Accepted):
         )
 
     def send_status(
-        self, stream: Stream, code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
+        self,
+        stream: Stream,
+        code: grpc.StatusCode,
+        details: str,
+        metadata: Fields,
+        trailers_only: bool,
     ) -> None:
         """See ``CallConnection``."""
         if code is grpc.StatusCode.OK and not details and not metadata:
@@ -372,7 +379,7 @@ class ServerConnection(Connection, Accepted):
             block = encode_fields(status_fields(code, details, metadata))
             if code is not grpc.StatusCode.OK and isinstance(stream.owner, ServerCall):
                 self._on_failed(self._peer, stream.owner.method, code, details)
-        if alone:
+        if trailers_only:
             block = _FIRST_BLOCK + block
         self._end_stream(
             stream, header_frames(stream.stream_id, block, FIRST_FRAME_MAX, end_stream=True)

@@ -29,7 +29,7 @@ FIELDS = st.lists(
 @given(fields=FIELDS)
 def test_blocks_are_read_by_others_and_here(fields: list[tuple[bytes, bytes]]) -> None:
     block = encode_fields(fields)
-    assert [tuple(one) for one in Decoder(1 << 20).decode(block, raw=True)] == fields
+    assert [tuple(field) for field in Decoder(1 << 20).decode(block, raw=True)] == fields
     assert FieldDecoder().decode(block) == fields
 
 

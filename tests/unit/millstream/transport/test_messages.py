@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from millstream.transport.messages import (
+    Compressed,
     FirstMessageReader,
     MessageFault,
     MessageReader,
-    Packed,
     gunzip,
     prefix,
 )
@@ -64,7 +64,7 @@ def test_messages_before_one_that_is_refused_are_kept() -> None:
 
 
 @pytest.mark.parametrize("compress", [gzip.compress, zlib.compress])
-def test_compressed_messages_are_unpacked_when_they_are_read(compress: object) -> None:
+def test_compressed_messages_are_decompressed_when_they_are_read(compress: object) -> None:
     """Otherwise a stream of tiny compressed messages could fill the memory."""
     assert callable(compress)
     packed = compress(b"x" * 1000)
@@ -72,10 +72,10 @@ def test_compressed_messages_are_unpacked_when_they_are_read(compress: object) -
     reader = MessageReader(1000, gunzip)
     (message,) = reader.feed(memoryview(data))
     assert message == packed
-    assert isinstance(message, Packed)
-    assert reader.unpack(message) == b"x" * 1000
+    assert isinstance(message, Compressed)
+    assert reader.decompress(message) == b"x" * 1000
     with pytest.raises(MessageFault) as caught:
-        MessageReader(999, gunzip).unpack(message)
+        MessageReader(999, gunzip).decompress(message)
     assert caught.value.code is S.RESOURCE_EXHAUSTED
     with pytest.raises(MessageFault, match="grpc-encoding is not set"):
         MessageReader(1000).feed(memoryview(data))

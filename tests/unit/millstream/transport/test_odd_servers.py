@@ -28,7 +28,7 @@ BEGIN = encode_fields([(b":status", b"200"), (b"content-type", b"application/grp
 END = encode_fields([(b"grpc-status", b"0")])
 
 
-def answer(stream_id: int) -> bytes:
+def response(stream_id: int) -> bytes:
     """The whole answer to a call."""
     return (
         frame(HEADERS, END_HEADERS, stream_id, BEGIN)
@@ -62,7 +62,7 @@ async def test_a_server_that_leaves_at_once_is_connected_again() -> None:
         else:
             writer.write(settings_frame({}))
             await wait_for_call(reader)
-            writer.write(answer(1))
+            writer.write(response(1))
         await reader.read()
         writer.close()
 
@@ -89,7 +89,7 @@ async def test_calls_go_on_when_the_server_takes_more_of_them() -> None:
         await reader.readexactly(24)
         writer.write(settings_frame({MAX_CONCURRENT_STREAMS: 1}))
         await wait_for_call(reader)
-        writer.write(answer(1))
+        writer.write(response(1))
         await reader.read()
         writer.close()
 

@@ -55,7 +55,7 @@ class Peer:
     def __init__(self, held: HeldBytes, sizes: list[list[int]]) -> None:
         self.allowed = FIRST_WINDOW
         self.window = ConnectionWindow(CONNECTION, held, self.update)
-        self.window.give_back()
+        self.window.replenish()
         self.senders = [Sender(self, number, list(one)) for number, one in enumerate(sizes, 1)]
 
     def update(self, stream_id: int, size: int) -> None:
@@ -78,12 +78,12 @@ class Peer:
 def test_all_messages_arrive_within_bounded_memory(sizes: list[list[list[int]]], seed: int) -> None:
     random = Random(seed)
     held = HeldBytes(PROCESS)
-    peers = [Peer(held, one) for one in sizes]
+    peers = [Peer(held, sent) for sent in sizes]
     senders = [sender for peer in peers for sender in peer.senders]
     largest = max((size for sender in senders for size in sender.sizes), default=0)
     idle = 0
     while any(sender.sizes or sender.unread for sender in senders):
-        before = [(len(one.sizes), one.sent_of_first, len(one.unread)) for one in senders]
+        before = [(len(peer.sizes), peer.sent_of_first, len(peer.unread)) for peer in senders]
         for sender in random.sample(senders, len(senders)):
             sender.send(random.choice([100, 5_000, 100_000]))
             if random.random() < 0.5:
@@ -92,7 +92,8 @@ def test_all_messages_arrive_within_bounded_memory(sizes: list[list[list[int]]],
         assert held.bytes <= PROCESS + len(senders) * STREAM + largest + FIRST_WINDOW
         idle = (
             0
-            if before != [(len(one.sizes), one.sent_of_first, len(one.unread)) for one in senders]
+            if before
+            != [(len(peer.sizes), peer.sent_of_first, len(peer.unread)) for peer in senders]
             else idle + 1
         )
         assert idle < 100, "the messages block one another"

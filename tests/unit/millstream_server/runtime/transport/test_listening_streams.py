@@ -60,7 +60,7 @@ class Mirror:
         """Send the first part of the headers of stream 3, and wait until it has been read."""
         self.client.writer.write(frame(HEADERS, 0, 3, REQUEST[:10]))
         connections = self.server._connections
-        await until(lambda: any(getattr(one, "_block", None) for one in connections))
+        await until(lambda: any(getattr(connection, "_block", None) for connection in connections))
 
 
 @pytest.fixture
@@ -108,7 +108,9 @@ async def test_a_stopping_server_ignores_the_frames_of_a_stream_that_it_has_refu
     assert (stream_id, int.from_bytes(code, "big")) == (3, ErrorCode.REFUSED_STREAM)
     await mirror.echo(b"still served")
     client.writer.write(frame(DATA, END_STREAM, 1, b""))
-    goaways = [read_goaway(one[3])[:2] for one in await client.frames() if one[0] == GOAWAY]
+    goaways = [
+        read_goaway(received[3])[:2] for received in await client.frames() if received[0] == GOAWAY
+    ]
     assert set(goaways) <= {(1, ErrorCode.NO_ERROR)}
     assert mirror.handled == [b"first", b"still served"]
     await stopping

@@ -126,7 +126,8 @@ async def test_unread_messages_stay_in_the_socket_until_the_handlers_read(served
     connections = served.server._connections
     await until(
         lambda: sum(
-            hasattr(one, "_read_scheduler") and one._read_scheduler.paused for one in connections
+            hasattr(connection, "_read_scheduler") and connection._read_scheduler.paused
+            for connection in connections
         )
     )
     assert served.server._held.bytes < 8_000_000
@@ -155,7 +156,9 @@ async def test_a_forwarded_call_of_a_light_client_overtakes_those_of_a_busy_one(
         note = node.unary_unary("/test.Service/Note")
         await note(b"first", metadata=((CLIENT, "busy"),))
         served.budget.hold()
-        calls = [note(one.encode(), metadata=((CLIENT, one),)) for one in ["busy"] * 50 + ["light"]]
+        calls = [
+            note(name.encode(), metadata=((CLIENT, name),)) for name in ["busy"] * 50 + ["light"]
+        ]
         await until(lambda: served.budget.waiting_clients == 2)
         served.budget.release()
         await asyncio.gather(*calls)

@@ -12,8 +12,7 @@ import pytest
 
 from millstream.transport import Channel
 from millstream.transport.frames import GOAWAY, SETTINGS, ErrorCode
-from millstream_server.runtime.transport import connection_limiter as lobby
-from millstream_server.runtime.transport import pending_logins as strangers
+from millstream_server.runtime.transport import connection_limiter, pending_logins
 from millstream_server.runtime.transport.pending_logins import STALLED, Anonymous
 from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
@@ -104,9 +103,11 @@ async def mirrors(call, message=bytes(100)):
     return await call.read() == message
 
 
-async def test_a_stranger_is_closed_after_its_lifetime_and_its_client_reconnects(port, monkeypatch):
-    monkeypatch.setattr(strangers, "_LIFETIME_S", LIFETIME_S)
-    monkeypatch.setattr(strangers, "_GRACE_S", 0.5)
+async def test_an_unauthenticated_peer_is_closed_after_its_lifetime_and_its_client_reconnects(
+    port, monkeypatch
+):
+    monkeypatch.setattr(pending_logins, "_LIFETIME_S", LIFETIME_S)
+    monkeypatch.setattr(pending_logins, "_GRACE_S", 0.5)
     await port.start()
     known, early = begin(await port.channel(), LOGIN), await port.channel()
     assert await mirrors(known)
@@ -127,7 +128,7 @@ async def test_a_stranger_is_closed_after_its_lifetime_and_its_client_reconnects
 
 
 async def test_a_login_that_outlasts_the_lifetime_still_gets_its_call(port, monkeypatch):
-    monkeypatch.setattr(strangers, "_LIFETIME_S", LIFETIME_S)
+    monkeypatch.setattr(pending_logins, "_LIFETIME_S", LIFETIME_S)
     monkeypatch.setattr(
         "millstream_server.runtime.transport.server_connection._LAST_STREAMS_S", 0.0
     )
@@ -142,9 +143,11 @@ async def test_a_login_that_outlasts_the_lifetime_still_gets_its_call(port, monk
     assert await mirrors(call)
 
 
-async def test_a_new_connection_displaces_the_oldest_stranger_but_no_client(port, monkeypatch):
-    monkeypatch.setattr(lobby, "_PLAINTEXT_MAX", 2)
-    monkeypatch.setattr(lobby, "_PROTECTED_S", 0.3)
+async def test_a_new_connection_displaces_the_oldest_unauthenticated_peer_but_no_client(
+    port, monkeypatch
+):
+    monkeypatch.setattr(connection_limiter, "_PLAINTEXT_MAX", 2)
+    monkeypatch.setattr(connection_limiter, "_PROTECTED_S", 0.3)
     await port.start()
     known = begin(await port.channel(), LOGIN)
     assert await mirrors(known)
@@ -158,8 +161,8 @@ async def test_a_new_connection_displaces_the_oldest_stranger_but_no_client(port
 
 
 async def test_a_new_tls_handshake_displaces_the_oldest_one(port, monkeypatch, contexts):
-    monkeypatch.setattr(lobby, "_TLS_MAX", 1)
-    monkeypatch.setattr(lobby, "_PROTECTED_S", 0.3)
+    monkeypatch.setattr(connection_limiter, "_TLS_MAX", 1)
+    monkeypatch.setattr(connection_limiter, "_PROTECTED_S", 0.3)
     await port.start(contexts[0])
     silent, first = await port.raw(greets=False), await port.channel(contexts[1])
     await first.channel_ready()
@@ -170,7 +173,7 @@ async def test_a_new_tls_handshake_displaces_the_oldest_one(port, monkeypatch, c
 
 
 @pytest.mark.parametrize("data", [GREETING, PREFLIGHT % b"a"], ids=["HTTP/2", "HTTP/1.1"])
-async def test_a_closed_stranger_frees_its_tls_buffers_without_the_cycle_collector(
+async def test_a_closed_unauthenticated_peer_frees_its_tls_buffers_without_the_cycle_collector(
     port, contexts, data
 ):
     sessions = []
@@ -218,11 +221,11 @@ async def test_a_failure_of_the_screening_closes_the_connection(port):
     await port.start()
     call = begin(await port.channel(), (("authorization", "bug"),))
     assert await call.code() is grpc.StatusCode.UNAVAILABLE
-    assert [type(one["exception"]) for one in failures] == [ZeroDivisionError]
+    assert [type(failure["exception"]) for failure in failures] == [ZeroDivisionError]
 
 
 @pytest.mark.parametrize("is_http1", [False, True])
-async def test_a_stranger_that_does_not_read_is_closed(port, is_http1):
+async def test_an_unauthenticated_peer_that_does_not_read_is_closed(port, is_http1):
     await port.start()
     loop = asyncio.get_running_loop()
     names = b"a" * 15_000  # the response to a preflight repeats them
@@ -247,9 +250,9 @@ async def test_a_stranger_that_does_not_read_is_closed(port, is_http1):
 async def test_a_crowd_above_the_limit_waits_instead_of_displacing_slow_logins(
     port, monkeypatch, contexts, uses_tls
 ):
-    monkeypatch.setattr(lobby, "_PLAINTEXT_MAX", 3)
-    monkeypatch.setattr(lobby, "_TLS_MAX", 3)
-    monkeypatch.setattr(lobby, "_PROTECTED_S", 60.0)
+    monkeypatch.setattr(connection_limiter, "_PLAINTEXT_MAX", 3)
+    monkeypatch.setattr(connection_limiter, "_TLS_MAX", 3)
+    monkeypatch.setattr(connection_limiter, "_PROTECTED_S", 60.0)
     await port.start(contexts[0] if uses_tls else None)
     port.verified.clear()
     channels = [await port.channel(contexts[1] if uses_tls else None) for _ in range(12)]
