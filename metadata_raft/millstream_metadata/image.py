@@ -82,7 +82,9 @@ class NodeState(Struct, frozen=True):
         name. Both ports are 0 if the node lacks the listener."""
         if not name:
             return NamedListener("", self.host, self.port, self.kafka_host, self.kafka_port)
-        return next((one for one in self.listeners if one.name == name), NamedListener(name))
+        return next(
+            (listener for listener in self.listeners if listener.name == name), NamedListener(name)
+        )
 
     @property
     def address(self) -> str:
@@ -201,13 +203,13 @@ class PartitionState(_EncodedState, frozen=True):
     @property
     def adding(self) -> tuple[int, ...]:
         """Node ids that a reassignment adds."""
-        return tuple(one for one in self._added if one in self.target)
+        return tuple(replica_id for replica_id in self._added if replica_id in self.target)
 
     @property
     def removing(self) -> tuple[int, ...]:
         """Node ids that leave when the reassignment is finished."""
         target = self.target
-        return tuple(one for one in self.replicas if one not in target)
+        return tuple(replica_id for replica_id in self.replicas if replica_id not in target)
 
     @property
     def target(self) -> tuple[int, ...]:
@@ -229,7 +231,7 @@ class PartitionState(_EncodedState, frozen=True):
     def settled(self) -> tuple[int, ...]:
         """Node ids of the replicas that a reassignment did not add."""
         added = self._added
-        return tuple(one for one in self.replicas if one not in added)
+        return tuple(replica_id for replica_id in self.replicas if replica_id not in added)
 
     @property
     def counted(self) -> tuple[int, ...]:
@@ -255,7 +257,7 @@ class PartitionState(_EncodedState, frozen=True):
     @property
     def under_replicated(self) -> bool:
         """True while a replica that counts towards the replication factor is not in sync."""
-        return any(one not in self.isr for one in self.counted)
+        return any(replica_id not in self.isr for replica_id in self.counted)
 
 
 #: The *shape* of a partition is all of its fields except its number and its serialised form, so

@@ -147,7 +147,7 @@ def sealed_topic(topic: TopicState) -> TopicState:
             pb.ConfigRecord(key=key, value=topic.configs[key]) for key in sorted(topic.configs)
         ],
     )
-    pieces = [head.SerializeToString(), *[one.encoded for one in topic.partitions]]
+    pieces = [head.SerializeToString(), *[partition.encoded for partition in topic.partitions]]
     return replace(topic, encoded=b"".join(pieces))
 
 
@@ -208,8 +208,8 @@ def _append_field(pieces: list[bytes], tag: bytes, value: bytes) -> None:
 
 
 def _topic_of(record: pb.TopicRecord, shapes: dict[bytes, tuple[Any, ...]]) -> TopicState:
-    partitions = tuple([_partition_of(one, shapes) for one in record.partitions])
-    if any(one.number != number for number, one in enumerate(partitions)):
+    partitions = tuple([_partition_of(partition, shapes) for partition in record.partitions])
+    if any(partition.number != number for number, partition in enumerate(partitions)):
         raise CorruptImageError(f"the partitions of {record.name!r} are not numbered from 0")
     return sealed_topic(
         TopicState(
@@ -330,8 +330,10 @@ def listener_records(listeners: Iterable[NamedListener]) -> list[pb.ListenerReco
 def listeners_of(records: Iterable[pb.ListenerRecord]) -> tuple[NamedListener, ...]:
     """The inverse of ``listener_records``."""
     return tuple(
-        NamedListener(one.name, one.host, one.port, one.kafka_host, one.kafka_port)
-        for one in records
+        NamedListener(
+            listener.name, listener.host, listener.port, listener.kafka_host, listener.kafka_port
+        )
+        for listener in records
     )
 
 

@@ -11,13 +11,13 @@ SERVERS = os.environ.get("MILLSTREAM_BOOTSTRAP_SERVERS", "127.0.0.1:9092")
 
 with Admin(bootstrap_servers=SERVERS) as admin:
     (topic,) = admin.describe_topics(["app-logs"])
-partitions = [TopicPartition(topic.name, one.partition) for one in topic.partitions]
+partitions = [TopicPartition(topic.name, partition.partition) for partition in topic.partitions]
 
 frames = []
 with Consumer(bootstrap_servers=SERVERS, auto_offset_reset="earliest") as consumer:
     consumer.assign(partitions)
     ends = consumer.end_offsets(partitions)
-    while any(consumer.position(one) < ends[one] for one in partitions):
+    while any(consumer.position(partition) < ends[partition] for partition in partitions):
         if (batch := consumer.consume_arrow(timeout=1)) is not None:
             frames.append(pl.DataFrame(batch))
 if not frames:

@@ -71,7 +71,7 @@ def main() -> None:
             enable_auto_commit=False,
         ) as consumer,
     ):
-        consumer.assign([TopicPartition(LOGS, one.partition) for one in partitions])
+        consumer.assign([TopicPartition(LOGS, partition.partition) for partition in partitions])
         while True:
             count(consumer, producer, windows)
 

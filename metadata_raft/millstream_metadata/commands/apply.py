@@ -74,7 +74,9 @@ def _apply(image: Image, entry: pb.MetadataEntry) -> Applied:
             return Applied(image, Delta(image, image), result)
     if not entry.commands:  # it would have an effect without raising the version
         raise ServiceError(Reason.INVALID_REQUEST, "the entry has no commands")
-    elected = [one for one in entry.commands if one.WhichOneof("kind") == "controller_elected"]
+    elected = [
+        command for command in entry.commands if command.WhichOneof("kind") == "controller_elected"
+    ]
     if elected and len(entry.commands) > 1:
         raise ServiceError(
             Reason.INVALID_REQUEST, "controller_elected must be the only command of its entry"

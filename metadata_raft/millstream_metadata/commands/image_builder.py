@@ -254,7 +254,7 @@ class ImageBuilder:
             if after.leader_id not in (None, before.leader_id):
                 self._note_election(topic_id, after, before, election)
         self._changed_topics.add(topic_id)
-        self._changed_partitions.update([(topic_id, one.number) for one in changed])
+        self._changed_partitions.update([(topic_id, partition.number) for partition in changed])
 
     def _note_election(
         self, topic_id: bytes, partition: PartitionState, before: PartitionState, kind: str

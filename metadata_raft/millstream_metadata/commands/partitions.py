@@ -28,7 +28,7 @@ def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -
         raise ServiceError(
             Reason.INVALID_REQUEST, "the ISR of a recovering partition must have one member"
         )
-    epochs = {one.node_id: one.node_epoch for one in command.added}
+    epochs = {joiner.node_id: joiner.node_epoch for joiner in command.added}
     for node_id in isr:
         if node_id not in partition.isr:
             _check_registration(builder, node_id, epochs.get(node_id, 0))

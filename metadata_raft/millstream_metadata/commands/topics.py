@@ -80,9 +80,9 @@ def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicCon
     configs = {key: value for key, value in topic.configs.items() if key not in command.unset}
     configs.update(command.set)
     builder.put_topic(replace(topic, configs=configs))
-    exceptions = {one.partition: one for one in command.exceptions}
-    for one in command.exceptions:
-        _check_settings(one.min_isr, command.flush_mode)
+    exceptions = {override.partition: override for override in command.exceptions}
+    for override in command.exceptions:
+        _check_settings(override.min_isr, command.flush_mode)
     for partition in list(builder.partitions(topic.topic_id)):
         exception = exceptions.get(partition.number)
         changed = elections.with_settings(

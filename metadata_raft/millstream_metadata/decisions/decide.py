@@ -73,7 +73,7 @@ def _open_request_session(
     reply.open_request_session.SetInParent()
     command = command_pb.OpenSession(owner=getattr(body, "owner", ""))
     if command.owner:
-        owned = sum(one.owner == command.owner for one in image.sessions.values())
+        owned = sum(session.owner == command.owner for session in image.sessions.values())
         if owned >= SESSIONS_PER_OWNER_MAX or len(image.sessions) >= _OWNED_SESSIONS_MAX:
             raise ServiceError(
                 Reason.THROTTLED,

@@ -109,11 +109,11 @@ def _relief(
             there = set(partition.target).intersection(partition.isr)
             led_by_target = len(there) >= partition.target_in_sync_min
             others = (
-                one
-                for one in (partition.target if led_by_target else partition.replicas)
-                if one in partition.isr
-                and one not in refusing
-                and (node := image.nodes.get(one)) is not None
+                replica_id
+                for replica_id in (partition.target if led_by_target else partition.replicas)
+                if replica_id in partition.isr
+                and replica_id not in refusing
+                and (node := image.nodes.get(replica_id)) is not None
                 and node.may_lead
             )
             leader_id = next(others, None)
@@ -208,10 +208,10 @@ def _best(image: Image, partition: PartitionState) -> int:
     with a corrupt log is never chosen: leading would truncate its log, and only an operator may
     order that, by naming the replica (invariant 34, recovery)."""
     available = [
-        one
-        for one in partition.replicas
-        if one not in partition.damaged
-        and (node := image.nodes.get(one)) is not None
+        replica_id
+        for replica_id in partition.replicas
+        if replica_id not in partition.damaged
+        and (node := image.nodes.get(replica_id)) is not None
         and node.may_lead
     ]
     if not available:
@@ -219,11 +219,11 @@ def _best(image: Image, partition: PartitionState) -> int:
     ends = {log.node_id: log.end for log in partition.recovered_logs}
     return max(
         available,
-        key=lambda one: (
-            one in ends,
-            ends.get(one, (0, 0)),
-            one in partition.last_known_elr,
-            -partition.replicas.index(one),
+        key=lambda replica_id: (
+            replica_id in ends,
+            ends.get(replica_id, (0, 0)),
+            replica_id in partition.last_known_elr,
+            -partition.replicas.index(replica_id),
         ),
     )
 

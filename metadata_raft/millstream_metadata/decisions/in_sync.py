@@ -47,7 +47,12 @@ def report_recovered_logs(
 
     def decide(log: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
         known = next(
-            (one for one in partition.recovered_logs if one.node_id == sender.node_id), None
+            (
+                recovered_log
+                for recovered_log in partition.recovered_logs
+                if recovered_log.node_id == sender.node_id
+            ),
+            None,
         )
         if sender.node_id not in partition.last_known_elr or (
             known is not None and known.end == (log.last_epoch, log.synced_end_offset)
@@ -145,7 +150,7 @@ def _why_not(image: Image, sender: NodeState, proposal: Any, partition: Partitio
         return Reason.NOT_LEADER
     if proposal.partition_epoch != partition.partition_epoch:
         return _other_epoch(proposal, partition)
-    members = [one.node_id for one in proposal.members]
+    members = [member.node_id for member in proposal.members]
     if (
         len(set(members)) != len(members)
         or not set(members) <= set(partition.replicas)
@@ -154,7 +159,7 @@ def _why_not(image: Image, sender: NodeState, proposal: Any, partition: Partitio
     ):
         return Reason.INVALID_REQUEST
     added = _added(proposal, partition)
-    return "" if all(_may_join(image, one) for one in added) else "INELIGIBLE_REPLICA"
+    return "" if all(_may_join(image, joiner) for joiner in added) else "INELIGIBLE_REPLICA"
 
 
 def _other_epoch(change: Any, partition: PartitionState) -> str:
@@ -170,7 +175,7 @@ def _may_join(image: Image, member: Any) -> bool:
 
 
 def _added(proposal: Any, partition: PartitionState) -> Iterable[Any]:
-    return [one for one in proposal.members if one.node_id not in partition.isr]
+    return [member for member in proposal.members if member.node_id not in partition.isr]
 
 
 def _change(proposal: Any, partition: PartitionState) -> command_pb.MetadataCommand:
@@ -179,10 +184,10 @@ def _change(proposal: Any, partition: PartitionState) -> command_pb.MetadataComm
             topic_id=proposal.topic_id,
             partition=proposal.partition,
             expected_partition_epoch=partition.partition_epoch,
-            in_sync_replica_ids=[one.node_id for one in proposal.members],
+            in_sync_replica_ids=[member.node_id for member in proposal.members],
             added=[
-                command_pb.ReplicaRegistration(node_id=one.node_id, node_epoch=one.node_epoch)
-                for one in _added(proposal, partition)
+                command_pb.ReplicaRegistration(node_id=joiner.node_id, node_epoch=joiner.node_epoch)
+                for joiner in _added(proposal, partition)
             ],
         )
     )

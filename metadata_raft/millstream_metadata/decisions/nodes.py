@@ -92,8 +92,8 @@ def decide_registration(
                     supported if image.metadata_version > FIRST_VERSION else 0
                 ),
                 cut_logs=[
-                    command_pb.PartitionId(topic_id=one.topic_id, partition=one.partition)
-                    for one in (registration.cut_logs if tells_all else ())
+                    command_pb.PartitionId(topic_id=log.topic_id, partition=log.partition)
+                    for log in (registration.cut_logs if tells_all else ())
                 ],
             )
         )

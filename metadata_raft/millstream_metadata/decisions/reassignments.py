@@ -73,7 +73,7 @@ def decommission_broker(
     if node.decommissioning != body.cancel:  # already in the requested state
         return Decision(reply)
     if not body.cancel:
-        left = sum(one.takes_replicas for one in image.nodes.values()) - 1
+        left = sum(node.takes_replicas for node in image.nodes.values()) - 1
         factor = max((len(partition.target) for partition in held), default=0)
         if factor > left:
             raise ServiceError(
@@ -113,7 +113,7 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
             if not leaving.isdisjoint(partition.target):
                 waiting.append((topic, partition))
             # A move to a broker that is down makes no progress, and must not block the others.
-            elif any(image.nodes[one].may_lead for one in partition.adding):
+            elif any(image.nodes[replica_id].may_lead for replica_id in partition.adding):
                 moving += 1
     placer = Placer.of(image)
     commands: list[command_pb.MetadataCommand] = []
@@ -134,13 +134,15 @@ def _without(
 ) -> tuple[int, ...] | None:
     """The target with each leaving broker replaced, in the same order. None if there are not enough
     other brokers, or if the partition has to wait for a broker that is down."""
-    kept = [one for one in partition.target if one not in leaving]
+    kept = [replica_id for replica_id in partition.target if replica_id not in leaving]
     count = len(partition.target) - len(kept)
     taken = placer.take(kept, count)
-    if sum(image.nodes[one].may_lead for one in taken) < count:
+    if sum(image.nodes[replica_id].may_lead for replica_id in taken) < count:
         return None
     fresh = iter(taken)
-    return tuple(next(fresh) if one in leaving else one for one in partition.target)
+    return tuple(
+        next(fresh) if replica_id in leaving else replica_id for replica_id in partition.target
+    )
 
 
 def _alteration(
@@ -174,7 +176,7 @@ def _alteration(
 def _with_factor(
     image: Image, partition: PartitionState, factor: int, placer: Placer
 ) -> tuple[int, ...]:
-    racks = {one: image.nodes[one].rack for one in partition.target}
+    racks = {replica_id: image.nodes[replica_id].rack for replica_id in partition.target}
     target = keep_replicas(partition.target, partition.isr, factor, racks)
     target += placer.take(target, factor - len(target))
     if len(target) < factor:

@@ -182,7 +182,7 @@ def ensure_transactions_topic(
         raise ServiceError(Reason.COORDINATOR_LOADING, f"{OFFSETS_TOPIC} must be created first")
     count, configs = len(offsets.partitions), {**OFFSETS_TOPIC_CONFIGS, **_SYNCED}
     creation = _internal_topic(image, TRANSACTIONS_TOPIC, topic_id, count, configs, defaults)
-    if all(one.flush_mode == FLUSH_FSYNC for one in offsets.partitions):
+    if all(partition.flush_mode == FLUSH_FSYNC for partition in offsets.partitions):
         return creation
     syncing = _config_change(offsets, {**offsets.configs, **_SYNCED}, defaults)
     return Decision(creation.reply, (*creation.commands, syncing))
@@ -265,7 +265,7 @@ def _creation(
 
 
 def _available(image: Image, node_ids: Sequence[int]) -> list[int]:
-    return [one for one in node_ids if image.nodes[one].may_lead]
+    return [node_id for node_id in node_ids if image.nodes[node_id].may_lead]
 
 
 def _broker_count(image: Image) -> int:

@@ -149,15 +149,15 @@ def with_in_sync_replicas(
     """The partition after its leader changed the ISR. The caller has checked the new ISR against
     leader, replicas and registrations (invariant 4, ISR changes). Always raises the partition
     epoch."""
-    removed = tuple(one for one in partition.isr if one not in isr)
-    elr = tuple(one for one in partition.elr if one not in isr)
+    removed = tuple(replica_id for replica_id in partition.isr if replica_id not in isr)
+    elr = tuple(replica_id for replica_id in partition.elr if replica_id not in isr)
     if len(isr) < partition.min_isr:
-        elr = (*elr, *(one for one in removed if one not in elr))
+        elr = (*elr, *(replica_id for replica_id in removed if replica_id not in elr))
     changed = replace(
         elected(_with_sets(partition, isr, elr), nodes),
         recovering=False,
         possible_loss=False,
-        damaged=tuple(one for one in partition.damaged if one not in isr),
+        damaged=tuple(replica_id for replica_id in partition.damaged if replica_id not in isr),
     )
     return replace(stepped(partition, changed), partition_epoch=partition.partition_epoch + 1)
 
@@ -247,11 +247,11 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
         # them may be the former leader, which may not know yet that it was replaced (see
         # ``reassignments.py``). The others stay in the ELR until the ISR reaches
         # min.insync.replicas.
-        there = (one for one in partition.elr if _is_there(nodes.get(one)))
+        there = (replica_id for replica_id in partition.elr if _is_there(nodes.get(replica_id)))
         alone = not clean or partition.recovering
-        others = () if alone else (one for one in there if one != node_id)
+        others = () if alone else (replica_id for replica_id in there if replica_id != node_id)
         isr = partition.isr or (node_id, *others)
-        elr = tuple([one for one in partition.elr if one not in isr])
+        elr = tuple([replica_id for replica_id in partition.elr if replica_id not in isr])
         led = _copy(partition, node_id, isr, () if len(isr) >= partition.min_isr else elr)
         if clean and not partition.last_known_elr and not partition.possible_loss:
             return led
@@ -271,7 +271,9 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
 
 
 def _one_may_lead(node_ids: tuple[int, ...], nodes: Nodes) -> bool:
-    return any(node.may_lead for one in node_ids if (node := nodes.get(one)) is not None)
+    return any(
+        node.may_lead for replica_id in node_ids if (node := nodes.get(replica_id)) is not None
+    )
 
 
 def _is_there(node: NodeState | None) -> bool:
@@ -283,9 +285,9 @@ def _candidates(partition: PartitionState) -> tuple[tuple[int, ...], bool]:
     (invariant 5, clean elections)."""
     in_order = partition.replicas
     if partition.isr:
-        return tuple([one for one in in_order if one in partition.isr]), True
+        return tuple([replica_id for replica_id in in_order if replica_id in partition.isr]), True
     if partition.elr:
-        return tuple([one for one in in_order if one in partition.elr]), True
+        return tuple([replica_id for replica_id in in_order if replica_id in partition.elr]), True
     return _longest_logs(partition), False
 
 
@@ -297,7 +299,7 @@ def _longest_logs(partition: PartitionState) -> tuple[int, ...]:
         return ()
     longest = max(log.end for log in partition.recovered_logs)
     equal = [log.node_id for log in partition.recovered_logs if log.end == longest]
-    return tuple([one for one in partition.replicas if one in equal])
+    return tuple([replica_id for replica_id in partition.replicas if replica_id in equal])
 
 
 def _left_everything(partition: PartitionState, node_id: int) -> PartitionState:
@@ -392,8 +394,10 @@ def stepped(before: PartitionState, after: PartitionState) -> PartitionState:
 
 
 def _joined(ids: tuple[int, ...], others: tuple[int, ...]) -> tuple[int, ...]:
-    return (*ids, *(one for one in others if one not in ids))
+    return (*ids, *(replica_id for replica_id in others if replica_id not in ids))
 
 
 def _without(ids: tuple[int, ...], node_id: int) -> tuple[int, ...]:
-    return tuple(one for one in ids if one != node_id) if node_id in ids else ids
+    return (
+        tuple(replica_id for replica_id in ids if replica_id != node_id) if node_id in ids else ids
+    )

@@ -73,7 +73,9 @@ class Placer:
     @classmethod
     def of(cls, image: Image) -> "Placer":
         """Create a placer for the brokers of an image."""
-        return cls(broker_loads(image), {one: node.rack for one, node in image.nodes.items()})
+        return cls(
+            broker_loads(image), {node_id: node.rack for node_id, node in image.nodes.items()}
+        )
 
     def take(self, kept: Sequence[int], count: int) -> list[int]:
         """Choose ``count`` more brokers for a partition with replicas on ``kept``, or fewer if
@@ -85,7 +87,7 @@ class Placer:
         """
         chosen = list(kept)
         for _ in range(count):
-            used = tuple([self._racks[one] for one in chosen])
+            used = tuple([self._racks[replica_id] for replica_id in chosen])
             ranks = [self._rank(load, used) for load in self._loads if load.node_id not in chosen]
             if not ranks:
                 break
@@ -120,7 +122,10 @@ def place_partitions(
     placer = Placer(loads, {load.node_id: load.rack for load in loads})
     placed = []
     for _ in range(count):
-        leader = min(own, key=lambda one: (own[one], leaders[one], placer.replicas[one], one))
+        leader = min(
+            own,
+            key=lambda node_id: (own[node_id], leaders[node_id], placer.replicas[node_id], node_id),
+        )
         own[leader] += 1
         leaders[leader] += 1
         placer.replicas[leader] += 1
@@ -135,8 +140,16 @@ def keep_replicas(
     over racks comes first, and then membership in the ISR."""
     kept: list[int] = []
     for _ in range(min(count, len(replicas))):
-        rest = (one for one in replicas if one not in kept)
-        kept.append(min(rest, key=lambda one: (crowding_beside(one, kept, racks), one not in isr)))
+        rest = (replica_id for replica_id in replicas if replica_id not in kept)
+        kept.append(
+            min(
+                rest,
+                key=lambda replica_id: (
+                    crowding_beside(replica_id, kept, racks),
+                    replica_id not in isr,
+                ),
+            )
+        )
     return sorted(kept, key=replicas.index)
 
 
@@ -155,22 +168,34 @@ def raise_replication(
     ``down`` those that are not available.
     """
     short = {place: ids for place, ids in sorted(partitions.items()) if len(ids) < factor}
-    held = Counter(one for ids in partitions.values() for one in ids)
+    held = Counter(replica_id for ids in partitions.values() for replica_id in ids)
     staying = [(place[0], ids[0]) for place, ids in partitions.items() if place not in short]
     own = Counter(staying)
     leaders = Counter(leader for _, leader in staying)
-    loads = [BrokerLoad(one, racks[one], 0, held[one], one not in down) for one in sorted(takers)]
+    loads = [
+        BrokerLoad(node_id, racks[node_id], 0, held[node_id], node_id not in down)
+        for node_id in sorted(takers)
+    ]
     placer = Placer(loads, racks)
     raised = {}
     for (topic, number), kept in short.items():
         ids = [*kept, *placer.take(kept, factor - len(kept))]
         *_, leader = min(
-            (one not in takers, own[topic, one], leaders[one], index, one)
-            for index, one in enumerate(ids)
+            (
+                replica_id not in takers,
+                own[topic, replica_id],
+                leaders[replica_id],
+                index,
+                replica_id,
+            )
+            for index, replica_id in enumerate(ids)
         )
         own[topic, leader] += 1
         leaders[leader] += 1
-        raised[topic, number] = (leader, *(one for one in ids if one != leader))
+        raised[topic, number] = (
+            leader,
+            *(replica_id for replica_id in ids if replica_id != leader),
+        )
     return raised
 
 
@@ -194,7 +219,7 @@ def lease_shards(
         owners.append(owner if stays else None)
     for number, owner in enumerate(owners):
         if owner is None:
-            taker = max(live, key=lambda one: (targets[one] - kept[one], -one))
+            taker = max(live, key=lambda node_id: (targets[node_id] - kept[node_id], -node_id))
             kept[taker] += 1
             owners[number] = taker
     return tuple(_leased(lease, owner) for lease, owner in zip(leases, owners, strict=True))
@@ -204,8 +229,8 @@ def _even_targets(leases: Sequence[ShardLease], live: Collection[int]) -> dict[i
     # The nodes that own the most shards get the larger shares, so that the fewest shards move.
     owned = Counter(lease.owner_id for lease in leases)
     share, larger = divmod(len(leases), len(live))
-    by_owned = sorted(live, key=lambda one: (-owned[one], one))
-    return {one: share + (1 if rank < larger else 0) for rank, one in enumerate(by_owned)}
+    by_owned = sorted(live, key=lambda node_id: (-owned[node_id], node_id))
+    return {node_id: share + (1 if rank < larger else 0) for rank, node_id in enumerate(by_owned)}
 
 
 def _leased(lease: ShardLease, owner: int | None) -> ShardLease:
@@ -227,12 +252,12 @@ def even_out(
     placed = {
         place: list(ids) for place, ids in sorted(partitions.items()) if set(ids) <= racks.keys()
     }
-    held: dict[int, dict[Place, None]] = {one: {} for one in sorted(racks)}
+    held: dict[int, dict[Place, None]] = {node_id: {} for node_id in sorted(racks)}
     leads = Counter(dict.fromkeys(held, 0))
     for place, ids in placed.items():
         leads[ids[0]] += 1
-        for one in ids:
-            held[one][place] = None
+        for replica_id in ids:
+            held[replica_id][place] = None
 
     def move(place: Place, giver: int, taker: int) -> None:
         index = placed[place].index(giver)
@@ -260,7 +285,7 @@ def _next_move(
 ) -> tuple[Place, int, int] | None:
     """The next replica to move, from a broker with many replicas to one with few: (partition,
     giver, taker)."""
-    by_load = sorted(held, key=lambda one: len(held[one]))
+    by_load = sorted(held, key=lambda node_id: len(held[node_id]))
     for giver in reversed(by_load):
         for taker in by_load:
             if len(held[giver]) - len(held[taker]) <= 1:
@@ -272,7 +297,7 @@ def _next_move(
                 ids = placed[place]
                 if taker in ids:
                     continue
-                rest = [one for one in ids if one != giver]
+                rest = [replica_id for replica_id in ids if replica_id != giver]
                 if crowding_beside(taker, rest, racks) > crowding_beside(giver, rest, racks):
                     continue
                 found = place
@@ -289,7 +314,7 @@ def _even_out_leads(placed: Mapping[Place, list[int]], leads: Counter[int]) -> N
     while changed:
         changed = False
         for ids in placed.values():
-            taker = min(ids, key=lambda one: leads[one])
+            taker = min(ids, key=lambda replica_id: leads[replica_id])
             if leads[ids[0]] - leads[taker] > 1:
                 leads[ids[0]] -= 1
                 leads[taker] += 1

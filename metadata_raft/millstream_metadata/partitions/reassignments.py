@@ -32,7 +32,7 @@ def begun(
             Reason.INVALID_REPLICA_ASSIGNMENT,
             f"the replica list {list(target)} is empty or has duplicates",
         )
-    added = tuple(one for one in target if one not in partition.settled)
+    added = tuple(replica_id for replica_id in target if replica_id not in partition.settled)
     return _moved(partition, target, added, min_isr, nodes)
 
 
@@ -61,12 +61,14 @@ def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> P
     moved = after.reassignment
     if moved is None:
         return after
-    there = tuple(one for one in moved.target if one in after.isr)
+    there = tuple(replica_id for replica_id in moved.target if replica_id in after.isr)
     if len(there) < after.target_in_sync_min:
         return after
     led = after
     if after.leader_id not in (None, *moved.target):
-        able = (one for one in there if (node := nodes.get(one)) and node.may_lead)
+        able = (
+            replica_id for replica_id in there if (node := nodes.get(replica_id)) and node.may_lead
+        )
         leader_id = next(able, None)
         if leader_id is not None:
             led = replace(after, leader_id=leader_id)
@@ -77,7 +79,7 @@ def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> P
             isr=there,
             elr=(),
             min_isr=moved.min_isr,
-            damaged=tuple(one for one in after.damaged if one in moved.target),
+            damaged=tuple(replica_id for replica_id in after.damaged if replica_id in moved.target),
             reassignment=None,
         )
         led = elected(finished, nodes)
@@ -98,7 +100,10 @@ def _moved(
     nodes: Nodes,
 ) -> PartitionState:
     stays = {*partition.settled, *added}
-    added = (*added, *(one for one in (*partition.isr, *partition.elr) if one not in stays))
+    added = (
+        *added,
+        *(replica_id for replica_id in (*partition.isr, *partition.elr) if replica_id not in stays),
+    )
     moving = _held_by(partition, (*partition.settled, *added))
     if target != moving.replicas or added:
         moving = replace(moving, reassignment=Reassignment(target, added, min_isr))
@@ -109,7 +114,7 @@ def _held_by(partition: PartitionState, replicas: tuple[int, ...]) -> PartitionS
     """The partition with exactly these replicas and without a reassignment."""
 
     def stay(node_ids: tuple[int, ...]) -> tuple[int, ...]:
-        return tuple(one for one in node_ids if one in replicas)
+        return tuple(replica_id for replica_id in node_ids if replica_id in replicas)
 
     compared = partition.last_known_elr
     if (

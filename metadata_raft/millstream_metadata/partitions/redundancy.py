@@ -38,7 +38,7 @@ def crowding_beside(
     node_id: int, others: Sequence[int], racks: Mapping[int, str]
 ) -> tuple[int, ...]:
     """Return the ``crowding`` of a replica on a broker, given the brokers of the others."""
-    return crowding(racks[node_id], tuple([racks[one] for one in others]))
+    return crowding(racks[node_id], tuple([racks[replica_id] for replica_id in others]))
 
 
 def spreading_moves(
@@ -48,7 +48,7 @@ def spreading_moves(
     partition better over racks. ``racks`` must include the replicas and the takers."""
     moves: list[tuple[int, int]] = []
     for giver in replicas:
-        rest = [one for one in replicas if one != giver]
+        rest = [replica_id for replica_id in replicas if replica_id != giver]
         before = crowding_beside(giver, rest, racks)
         if any(before):
             moves += (
@@ -73,6 +73,6 @@ class Layout:
     def is_crowded(self, replicas: tuple[int, ...]) -> bool:
         """Return True if moving one of the replicas would spread them better over racks."""
         if replicas not in self._crowded:
-            known = [one for one in replicas if one in self._racks]
+            known = [replica_id for replica_id in replicas if replica_id in self._racks]
             self._crowded[replicas] = bool(spreading_moves(known, self._takers, self._racks))
         return self._crowded[replicas]

@@ -79,7 +79,9 @@ def matches(wanted: Acl, acl: Acl) -> bool:
         if wanted.resource_name and not applies_to(acl, wanted.resource_name):
             return False
         wanted = wanted._replace(resource_name="", pattern_type=pb.ACL_PATTERN_TYPE_UNSPECIFIED)
-    return all(not one or one == other for one, other in zip(wanted, acl, strict=True))
+    return all(
+        not expected or expected == other for expected, other in zip(wanted, acl, strict=True)
+    )
 
 
 def operation_name(operation: int) -> str:

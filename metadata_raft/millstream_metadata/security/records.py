@@ -32,19 +32,28 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
     after = SecurityState(
         _updated(
             state.credentials,
-            [(one.user, one.mechanism) for one in change.removed_credentials],
-            {(one.user, one.mechanism): _credential_of(one) for one in change.credentials},
+            [
+                (removed_credential.user, removed_credential.mechanism)
+                for removed_credential in change.removed_credentials
+            ],
+            {
+                (credential.user, credential.mechanism): _credential_of(credential)
+                for credential in change.credentials
+            },
         ),
         _updated(
             state.tokens,
             change.removed_token_ids,
-            {one.token.token_id: _token_of(one) for one in change.tokens},
+            {token.token.token_id: _token_of(token) for token in change.tokens},
         ),
         acls,
         _updated(
             state.quotas,
-            [(entity_of(one.entity), one.key) for one in change.removed_quotas],
-            {(entity_of(one.entity), one.key): one.value for one in change.quotas},
+            [
+                (entity_of(removed_quota.entity), removed_quota.key)
+                for removed_quota in change.removed_quotas
+            ],
+            {(entity_of(quota.entity), quota.key): quota.value for quota in change.quotas},
         ),
     )
     _check_count("SCRAM credentials", after.credentials)
@@ -64,7 +73,9 @@ def snapshot_of(state: SecurityState) -> pb.ChangeSecurity:
         acls=map(acl_message, sorted(state.acls)),
         quotas=[
             pb.QuotaRecord(entity=entity_message(entity), key=key, value=state.quotas[entity, key])
-            for entity, key in sorted(state.quotas, key=lambda one: (entity_order(one[0]), one[1]))
+            for entity, key in sorted(
+                state.quotas, key=lambda pair: (entity_order(pair[0]), pair[1])
+            )
         ],
     )
 

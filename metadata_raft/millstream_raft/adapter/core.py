@@ -253,7 +253,9 @@ class RaftCore:
 
     def _announce_resignation(self) -> None:
         heirs = self._connected & self.membership.voters.keys() if self.leads else set()
-        for peer, message in resignation_messages({one: self.peer(one)[1] for one in heirs}):
+        for peer, message in resignation_messages(
+            {voter_id: self.peer(voter_id)[1] for voter_id in heirs}
+        ):
             self._send_message(peer, message)
 
     def compact(self) -> None:

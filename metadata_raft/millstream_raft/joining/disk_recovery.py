@@ -137,7 +137,7 @@ def settled_membership(
     """Return the membership in all reports, or None if that is the initial one. Raises
     NotRecoverable unless it is committed, and ``others`` are its voters apart from this node."""
     first, *rest = (report.membership for report in reports.values())
-    indexes = {one.index if one else 0 for one in (first, *rest)}
+    indexes = {membership.index if membership else 0 for membership in (first, *rest)}
     if indexes == {0}:
         return None
     if (

@@ -22,7 +22,11 @@ class CannotJoin(Exception):
 def joining_point(node_id: int, reports: Mapping[int, VoterReport]) -> RecoveryPoint:
     """Return the initial state of a new node. The caller must commit a new entry, and then request
     ``reports``. Raises CannotJoin, or NotRecoverable if newer reports may succeed."""
-    leaders = [(report.term, one) for one, report in reports.items() if report.leader_id == one]
+    leaders = [
+        (report.term, voter_id)
+        for voter_id, report in reports.items()
+        if report.leader_id == voter_id
+    ]
     if not leaders:
         raise NotRecoverable("the metadata nodes have no leader")
     term, leader_id = max(leaders)
@@ -57,6 +61,10 @@ def _check_not_deposed(
     """Raise NotRecoverable unless a majority of the leader's voters is still in its term. The
     reporting leader could otherwise have been deposed before the new entry was committed, and its
     log could lack both the addition and the removal of the joining id."""
-    agreeing = [one for one in membership.voters if one in reports and reports[one].term == term]
+    agreeing = [
+        voter_id
+        for voter_id in membership.voters
+        if voter_id in reports and reports[voter_id].term == term
+    ]
     if 2 * len(agreeing) <= len(membership.voters):
         raise NotRecoverable("no majority of the voters confirms the leader")

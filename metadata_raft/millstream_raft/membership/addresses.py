@@ -57,7 +57,7 @@ class AddressBook(Struct, frozen=True):
             ):
                 preferred[peer] = hello.address
         voters, learners = (
-            {one: preferred.get(one) or stored for one, stored in members.items()}
+            {member_id: preferred.get(member_id) or stored for member_id, stored in members.items()}
             for members in (membership.voters, membership.learners)
         )
         return Membership(membership.index, voters, learners)

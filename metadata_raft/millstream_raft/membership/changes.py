@@ -76,4 +76,4 @@ def _listed(node_ids: list[int]) -> str:
 
 
 def _without(members: Mapping[int, str], node_id: int) -> dict[int, str]:
-    return {one: address for one, address in members.items() if one != node_id}
+    return {member_id: address for member_id, address in members.items() if member_id != node_id}

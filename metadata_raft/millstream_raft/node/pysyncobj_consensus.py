@@ -418,7 +418,11 @@ class PySyncObjConsensus:
 
     def _check_addresses(self, membership: Membership) -> None:
         voters = self._addresses.resolve(membership, {}).voters
-        unknown = [one for one, address in voters.items() if not address and one != self._node_id]
+        unknown = [
+            voter_id
+            for voter_id, address in voters.items()
+            if not address and voter_id != self._node_id
+        ]
         if unknown and self._node_id in voters:
             raise ForeignDirectory(
                 f"{self._directory} belongs to a quorum with the voters {sorted(voters)}, but "

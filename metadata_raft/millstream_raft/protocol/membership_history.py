@@ -34,7 +34,9 @@ class MembershipHistory:
 
     def logged_at(self, index: int) -> Membership | None:
         """The membership for a snapshot up to this index; None if that is the initial one."""
-        return next((one for one in reversed(self._logged) if one.index <= index), None)
+        return next(
+            (membership for membership in reversed(self._logged) if membership.index <= index), None
+        )
 
     def follow(self, entries: Sequence[LogEntry], in_snapshot: Membership | None) -> None:
         """Catch up with the journal's entries and the snapshot's membership. Raises ValueError."""

@@ -34,14 +34,14 @@ def usage(command: Any, path: str) -> str:
     if hasattr(command, "commands"):
         return f"{path} COMMAND"
     required_options = (
-        f"{min(one.opts, key=len)} {one.metavar}"
-        for one in command.params
-        if _is_option(one) and one.required
+        f"{min(param.opts, key=len)} {param.metavar}"
+        for param in command.params
+        if _is_option(param) and param.required
     )
     arguments = (
-        _term(one) if one.required else f"[{_term(one)}]"
-        for one in command.params
-        if not _is_option(one)
+        _term(param) if param.required else f"[{_term(param)}]"
+        for param in command.params
+        if not _is_option(param)
     )
     return " ".join([path, "[OPTIONS]", *required_options, *arguments])
 
@@ -57,13 +57,20 @@ def paragraphs(command: Any) -> list[str]:
 
 def subcommands(command: Any) -> dict[str, Any]:
     """Return the subcommands of a command by name, without their aliases."""
-    return {name: one for name, one in getattr(command, "commands", {}).items() if not one.hidden}
+    return {
+        name: subcommand
+        for name, subcommand in getattr(command, "commands", {}).items()
+        if not subcommand.hidden
+    }
 
 
 def sections(command: Any) -> dict[str, list[Entry]]:
     """Return the subcommands, arguments and options of a command, by section title."""
     found = {
-        "Commands": [Entry(name, paragraphs(one)[0]) for name, one in subcommands(command).items()],
+        "Commands": [
+            Entry(name, paragraphs(subcommand)[0])
+            for name, subcommand in subcommands(command).items()
+        ],
         "Arguments": [],
         "Options": [],
     }

@@ -136,19 +136,23 @@ def find_problems(
         *_check_partitions(
             Severity.CRITICAL,
             "without a leader",
-            [one for one in partitions if not one.has_leader],
+            [partition for partition in partitions if not partition.has_leader],
             may_name,
         ),
         *_check_partitions(
             Severity.CRITICAL,
             "below min.insync.replicas and rejecting writes with acks=all",
-            [one for one in partitions if one.under_min_isr and one.has_leader],
+            [
+                partition
+                for partition in partitions
+                if partition.under_min_isr and partition.has_leader
+            ],
             may_name,
         ),
         *_check_partitions(
             Severity.WARNING,
             "under-replicated",
-            [one for one in partitions if one.under_replicated],
+            [partition for partition in partitions if partition.under_replicated],
             may_name,
         ),
         *_check_transactions(partitions, may_name),
@@ -198,10 +202,14 @@ def _check_transactions(
     partitions: Sequence[PartitionFacts], may_name: Callable[[str], bool]
 ) -> list[Finding]:
     """The leaders report the ages, so this also finds hanging transactions and stuck markers."""
-    held = [one for one in partitions if one.transaction_age_ms > _TRANSACTION_AGE_MS_MAX]
+    held = [
+        partition
+        for partition in partitions
+        if partition.transaction_age_ms > _TRANSACTION_AGE_MS_MAX
+    ]
     return [
-        one._replace(text=f"{one.text}: run `millstream transaction list`", advisory=True)
-        for one in _check_partitions(Severity.WARNING, HELD_BACK, held, may_name)
+        finding._replace(text=f"{finding.text}: run `millstream transaction list`", advisory=True)
+        for finding in _check_partitions(Severity.WARNING, HELD_BACK, held, may_name)
     ]
 
 
@@ -249,7 +257,7 @@ def _check_voters(facts: ClusterFacts) -> list[Finding]:
     """A node with the role metadata adds no safety until it is a voter."""
     if not facts.voter_ids:
         return []
-    running = (one.node_id for one in facts.nodes if "metadata" in one.roles and not one.fenced)
+    running = (node.node_id for node in facts.nodes if "metadata" in node.roles and not node.fenced)
     state = "not in the metadata quorum: run `millstream metadata quorum add`, or remove the role"
     findings = _warn(set(running) - set(facts.voter_ids), "metadata node", state)
     if len(facts.voter_ids) == 2:
@@ -263,7 +271,9 @@ def _check_listeners(running: Sequence[NodeFacts]) -> list[Finding]:
     ports = sorted({port for node in running for port in node.named_ports})
     lacking: dict[tuple[str, tuple[int, ...]], list[str]] = {}
     for name, setting in ports:
-        node_ids = tuple(one.node_id for one in running if (name, setting) not in one.named_ports)
+        node_ids = tuple(
+            node.node_id for node in running if (name, setting) not in node.named_ports
+        )
         lacking.setdefault((name, node_ids), []).append(setting)
     findings = []
     for (name, node_ids), settings in lacking.items():
@@ -281,7 +291,11 @@ def _check_partitions(
 ) -> list[Finding]:
     if not partitions:
         return []
-    named = (f"{one.topic}:{one.number}" for one in partitions if may_name(one.topic))
+    named = (
+        f"{partition.topic}:{partition.number}"
+        for partition in partitions
+        if may_name(partition.topic)
+    )
     count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
     return [Finding(severity, f"{count} {state}{_examples(named, len(partitions))}")]
 
@@ -290,7 +304,11 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
     takers = [node for node in facts.nodes if "broker" in node.roles and not node.decommissioning]
     layout = Layout({node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in takers])
     texts = []
-    short = (one.topic for one in facts.partitions if len(one.target_ids) < layout.factor)
+    short = (
+        partition.topic
+        for partition in facts.partitions
+        if len(partition.target_ids) < layout.factor
+    )
     if topics := list(dict.fromkeys(short)):
         count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
         examples = _examples(filter(may_name, topics), len(topics))
@@ -298,7 +316,9 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
             f"{count} fewer than {layout.factor} replicas{examples}: "
             "run `millstream cluster replicate`"
         )
-    crowded = [one for one in facts.partitions if layout.is_crowded(one.target_ids)]
+    crowded = [
+        partition for partition in facts.partitions if layout.is_crowded(partition.target_ids)
+    ]
     state = "spread unevenly over racks"
     texts += (
         f"{finding.text}: run `millstream partition reassign --balance`"
@@ -314,10 +334,10 @@ def _check_hosts(brokers: Sequence[NodeFacts]) -> list[str]:
     for broker in brokers:
         by_host.setdefault(broker.host, []).append(broker)
     return [
-        f"brokers {_listed(sorted(one.node_id for one in there))} {SHARE_A_HOST}, which can "
+        f"brokers {_listed(sorted(node.node_id for node in there))} {SHARE_A_HOST}, which can "
         "therefore hold several replicas of a partition: give them the same broker.rack"
         for host, there in sorted(by_host.items())
-        if len(there) > 1 and _is_remote(host) and not all(one.rack for one in there)
+        if len(there) > 1 and _is_remote(host) and not all(node.rack for node in there)
     ]
 
 

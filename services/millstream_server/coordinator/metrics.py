@@ -108,8 +108,8 @@ class _GroupCollector(Collector):
         for group in groups:
             members.add_metric([group.group_id], group.member_count)
             state = group.state
-            for one in GroupState:
-                states.add_metric([group.group_id, one.value], float(one is state))
+            for group_state in GroupState:
+                states.add_metric([group.group_id, group_state.value], float(group_state is state))
             count = self._metrics.rebalances.get(group.group_id, 0)
             rebalances.add_metric([group.group_id], count)
         yield from (members, states, rebalances, self._phases())

@@ -75,7 +75,11 @@ def check_addresses(membership: Membership) -> None:
     """Raise ServiceError if only some members have loopback addresses, since the others could not
     reach them."""
     members = membership.members
-    local = [one for one, address in members.items() if is_loopback(split_address(address)[0])]
+    local = [
+        member_id
+        for member_id, address in members.items()
+        if is_loopback(split_address(address)[0])
+    ]
     if 0 < len(local) < len(members):
         raise _invalid(
             f"node {local[0]} has the address {members[local[0]]}, which nodes on other hosts "

@@ -153,7 +153,10 @@ class NodeLiveness:
             registration,
             predecessor_is_dead=self._predecessor_is_dead(registration),
             session_timeout_ms=self._timeout_ms(registration),
-            accepted=[*self._registering, *(one.registration for one in self._streams.values())],
+            accepted=[
+                *self._registering,
+                *(stream.registration for stream in self._streams.values()),
+            ],
         )
         if commands:
             self._registering.append(registration)
@@ -408,7 +411,7 @@ class NodeLiveness:
                 _log.info("node stopped", **facts)
             else:
                 _log.warning("node fenced", **facts)
-        self._ending = {one for one in self._ending if one[:2] != (node_id, node_epoch)}
+        self._ending = {entry for entry in self._ending if entry[:2] != (node_id, node_epoch)}
         self.sessions.end(node_id, node_epoch)
         if self.refusing_disks.get(node_id) == node_epoch:
             del self.refusing_disks[node_id]

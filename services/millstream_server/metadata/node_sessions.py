@@ -75,7 +75,7 @@ class NodeSessions:
 
     def nodes(self) -> list[tuple[int, int]]:
         """(node id, epoch) of every session."""
-        return [(one.node_id, one.node_epoch) for one in self._sessions.values()]
+        return [(session.node_id, session.node_epoch) for session in self._sessions.values()]
 
     def suspect(self, node_id: int, node_epoch: int) -> None:
         """Mark a registration as suspected because its stream broke."""

@@ -152,7 +152,9 @@ class QuorumChanges:
             if not status.is_leader:
                 raise self._controller.not_controller()
             others = {**status.voters, **status.learners}.values()
-            current = {status.node_id} | {one.node_id for one in others if one.match_index >= index}
+            current = {status.node_id} | {
+                voter.node_id for voter in others if voter.match_index >= index
+            }
             try:
                 return decide(membership, current)
             except changes.ChangeRefused:

@@ -697,7 +697,7 @@ class NodeConfig(BaseModel):
     def authenticates(self) -> bool:
         """True if any listener checks credentials. Nodes must then prove that they are nodes, or a
         client of the first listener could make calls in the name of any user."""
-        return any(one.authentication_mode != "off" for one in self.all_listeners)
+        return any(listener.authentication_mode != "off" for listener in self.all_listeners)
 
     @property
     def has_jwt_settings(self) -> bool:
@@ -720,7 +720,9 @@ class NodeConfig(BaseModel):
 
     def kafka_address(self, bound_port: int) -> tuple[str, int]:
         """Host and port that clients of the first Kafka port connect to, given its bound port."""
-        return next(one.kafka for one in self.all_listeners if one.kafka).reached_at(bound_port)
+        return next(listener.kafka for listener in self.all_listeners if listener.kafka).reached_at(
+            bound_port
+        )
 
     @property
     def voters(self) -> Mapping[int, str]:

@@ -113,8 +113,8 @@ def _check_distinct(listeners: list[Listener], admin_listener: str) -> None:
     """The ports of the first listener are not compared with each other. ``millstream up`` moves
     them after validation, and a conflict is reported when they are bound."""
     ports = [(listener, port) for listener in listeners for port in listener.ports]
-    for (one, port), (other, second) in combinations(ports, 2):
-        if one.is_first and other.is_first:
+    for (first, port), (other, second) in combinations(ports, 2):
+        if first.is_first and other.is_first:
             continue
         if _overlap(port.bound, second.bound):
             raise ValueError(
@@ -133,11 +133,11 @@ def _check_distinct(listeners: list[Listener], admin_listener: str) -> None:
                 raise ValueError(f"{port.bound} in {port.key} has the port of admin.listener")
 
 
-def _overlap(one: Entry, other: Entry) -> bool:
-    hosts = {one.host, other.host}
+def _overlap(first: Entry, other: Entry) -> bool:
+    hosts = {first.host, other.host}
     # A socket on 0.0.0.0 takes the port on all IPv4 addresses, and one on :: on all addresses.
     is_covered = "::" in hosts or ("0.0.0.0" in hosts and not any(":" in host for host in hosts))
-    return one.port == other.port != 0 and (len(hosts) == 1 or is_covered)
+    return first.port == other.port != 0 and (len(hosts) == 1 or is_covered)
 
 
 def _check_own_voter(listeners: list[Listener], address: str | None) -> None:

@@ -104,7 +104,9 @@ class Overrides(BaseModel):
 
 
 #: The description of each SETTING in ``listener.name.NAME.SETTING``.
-OVERRIDABLE = {str(one.alias): one.description or "" for one in Overrides.model_fields.values()}
+OVERRIDABLE = {
+    str(field.alias): field.description or "" for field in Overrides.model_fields.values()
+}
 
 
 def override_key(name: str, setting: str) -> str:

@@ -133,7 +133,7 @@ def listeners_of(settings: Mapping[str, Any], *, opens_kafka: bool) -> list[List
         )
         for name in names
     ]
-    return listeners if opens_kafka else [replace(one, kafka=None) for one in listeners]
+    return listeners if opens_kafka else [replace(listener, kafka=None) for listener in listeners]
 
 
 def with_ports(text: str, port_of: Callable[[str, int], int]) -> str:

@@ -68,7 +68,11 @@ async def _ask(
     dial = dial_of(config)
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + retry_s
-    own = {one: address for one, address in config.voters.items() if one == config.node_id}
+    own = {
+        voter_id: address
+        for voter_id, address in config.voters.items()
+        if voter_id == config.node_id
+    }
     if own and await report_voters(own, dial):
         raise DataFolderError(
             f"node {config.node_id} is already running at {own[config.node_id]}: give the new "

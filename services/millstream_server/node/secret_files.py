@@ -32,7 +32,11 @@ def decoy_key(config: NodeConfig) -> bytes:
     """Return the key for the decoy credentials of unknown users. A real user's salt is the same on
     every node and after a restart, so the key comes from the most widely shared and most durable
     secret that the node has. Raises DataFolderError."""
-    key_files = [one.tls_key_file for one in config.all_listeners if one.has_tls and one.ports]
+    key_files = [
+        listener.tls_key_file
+        for listener in config.all_listeners
+        if listener.has_tls and listener.ports
+    ]
     if config.cluster_secret_file:
         secret = _read("cluster.secret.file", config.cluster_secret_file)
     elif key_files:

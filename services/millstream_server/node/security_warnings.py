@@ -12,7 +12,7 @@ from millstream_server.runtime.network.tls_principals import DEFAULT_RULES
 
 def security_warnings(config: NodeConfig) -> Iterator[str]:
     """Yield one sentence for each problem."""
-    listeners = [one for one in config.all_listeners if one.ports]
+    listeners = [listener for listener in config.all_listeners if listener.ports]
     for listener in listeners:
         who = (
             f"anyone who can connect to {listener.label}"
@@ -63,7 +63,7 @@ def _open_access(config: NodeConfig, listener: Listener, who: str) -> Iterator[s
 def _unused_tls_settings(
     config: NodeConfig, listeners: list[Listener]
 ) -> Iterator[tuple[str, str]]:
-    if not any(one.has_tls for one in listeners):
+    if not any(listener.has_tls for listener in listeners):
         why = (
             "no listener uses TLS"
             if config.tls_certificate_file
@@ -75,7 +75,7 @@ def _unused_tls_settings(
             yield "tls.client.auth", why
         if config.tls_principal_mapping_rules != DEFAULT_RULES:
             yield "tls.principal.mapping.rules", why
-    elif config.plaintext_credentials_allow and all(one.has_tls for one in listeners):
+    elif config.plaintext_credentials_allow and all(listener.has_tls for listener in listeners):
         yield "plaintext.credentials.allow", "the node uses TLS"
     for listener in listeners:
         own, name = listener.overrides, listener.name

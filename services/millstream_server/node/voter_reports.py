@@ -61,7 +61,7 @@ async def report_voters(voters: Mapping[int, str], dial: Dial) -> Mapping[int, V
 
 def without(voters: Mapping[int, str], node_id: int) -> dict[int, str]:
     """The voters other than one node."""
-    return {one: address for one, address in voters.items() if one != node_id}
+    return {voter_id: address for voter_id, address in voters.items() if voter_id != node_id}
 
 
 async def find_voters(config: NodeConfig, report: VoterReporter, dial: Dial) -> Mapping[int, str]:
@@ -70,14 +70,21 @@ async def find_voters(config: NodeConfig, report: VoterReporter, dial: Dial) -> 
     voters, index = config.voters, -1
     while True:
         reports = await report(without(voters, config.node_id), dial)
-        found = [one.membership for one in reports.values() if one.membership]
-        newest = max(found, key=lambda one: one.index, default=None)
+        found = [received.membership for received in reports.values() if received.membership]
+        newest = max(found, key=lambda membership: membership.index, default=None)
         if newest is None or newest.index <= index:
             return voters
         # Keep the addresses that work. The initial voters have the configured ones.
-        kept = {one: voters[one] for one in reports} if newest.index else config.voters
-        voters = {one: kept.get(one, address) for one, address in newest.voters.items()}
-        voters, index = {one: address for one, address in voters.items() if address}, newest.index
+        kept = (
+            {voter_id: voters[voter_id] for voter_id in reports} if newest.index else config.voters
+        )
+        voters = {
+            voter_id: kept.get(voter_id, address) for voter_id, address in newest.voters.items()
+        }
+        voters, index = (
+            {voter_id: address for voter_id, address in voters.items() if address},
+            newest.index,
+        )
 
 
 async def with_current_voters(config: NodeConfig) -> NodeConfig:

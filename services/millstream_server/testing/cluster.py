@@ -167,11 +167,15 @@ class Cluster:
 
     def bootstrap_servers_of(self, listener: str) -> str:
         """The gRPC addresses of the brokers on a named listener. Raises LookupError."""
-        return ",".join(one.grpc.bound.address for one in self._of_brokers(listener) if one.grpc)
+        return ",".join(
+            served.grpc.bound.address for served in self._of_brokers(listener) if served.grpc
+        )
 
     def kafka_bootstrap_of(self, listener: str) -> str:
         """The Kafka addresses of the brokers on a named listener. Raises LookupError."""
-        return ",".join(one.kafka.bound.address for one in self._of_brokers(listener) if one.kafka)
+        return ",".join(
+            served.kafka.bound.address for served in self._of_brokers(listener) if served.kafka
+        )
 
     def _of_brokers(self, name: str) -> list[Listener]:
         found = [

@@ -69,7 +69,10 @@ async def describe_broker_usage(operation: Operation) -> list[BrokerUsage]:
             broker.disk_free_bytes,
             broker.log_bytes,
             _traffic(broker.traffic),
-            tuple(TrafficSample(one.timestamp_ms, _traffic(one.traffic)) for one in broker.history),
+            tuple(
+                TrafficSample(sample.timestamp_ms, _traffic(sample.traffic))
+                for sample in broker.history
+            ),
         )
         for broker in response.brokers
     ]
@@ -111,12 +114,12 @@ def _partition(partition: pb.PartitionUsage) -> PartitionUsage:
         _optional(partition, "high_watermark"),
         tuple(
             ReplicaUsage(
-                one.node_id,
-                _optional(one, "size_bytes"),
-                _optional(one, "lag_records"),
-                _optional(one, "lag_ms"),
+                replica.node_id,
+                _optional(replica, "size_bytes"),
+                _optional(replica, "lag_records"),
+                _optional(replica, "lag_ms"),
             )
-            for one in partition.replicas
+            for replica in partition.replicas
         ),
     )
 
@@ -136,15 +139,15 @@ def _group(group: group_pb.GroupLag) -> GroupLag:
         tuple(group.history),
         tuple(
             PartitionLag(
-                one.topic,
-                one.partition,
-                one.committed_offset,
-                one.commit_timestamp_ms,
-                _optional(one, "end_offset"),
-                _optional(one, "lag_records"),
-                _optional(one, "lag_ms"),
+                partition.topic,
+                partition.partition,
+                partition.committed_offset,
+                partition.commit_timestamp_ms,
+                _optional(partition, "end_offset"),
+                _optional(partition, "lag_records"),
+                _optional(partition, "lag_ms"),
             )
-            for one in group.partitions
+            for partition in group.partitions
         ),
     )
 

@@ -37,8 +37,8 @@ async def elect_leaders(
     failures: dict[TopicPartition, MillstreamError] = {}
     for batch in _batches(list(chosen.items())):
         targets = [
-            pb.ElectionTarget(topic_id=ids[tp.topic], partition=tp.partition, replica_id=one)
-            for tp, one in batch
+            pb.ElectionTarget(topic_id=ids[tp.topic], partition=tp.partition, replica_id=replica_id)
+            for tp, replica_id in batch
         ]
         response = await _elect(operation, kind, targets)
         for (tp, _), result in zip(batch, response.results, strict=True):
@@ -152,14 +152,14 @@ async def list_partition_reassignments(
         )
         found += [
             ReassignmentInfo(
-                one.topic,
-                one.partition,
-                tuple(one.target_replica_ids),
-                tuple(one.adding_replica_ids),
-                tuple(one.removing_replica_ids),
-                tuple(one.in_sync_replica_ids),
+                reassignment.topic,
+                reassignment.partition,
+                tuple(reassignment.target_replica_ids),
+                tuple(reassignment.adding_replica_ids),
+                tuple(reassignment.removing_replica_ids),
+                tuple(reassignment.in_sync_replica_ids),
             )
-            for one in response.reassignments
+            for reassignment in response.reassignments
         ]
         token = response.next_page_token
         if not token:

@@ -66,8 +66,8 @@ async def describe_permissions(
 
 def _operations(permissions: pb.Permissions) -> frozenset[str]:
     kind, prefix = _ENUMS["operation"]
-    known = (one for one in permissions.operations if one in kind.values())
-    return frozenset(kind.Name(one).removeprefix(prefix) for one in known)
+    known = (operation for operation in permissions.operations if operation in kind.values())
+    return frozenset(kind.Name(number).removeprefix(prefix) for number in known)
 
 
 async def alter_user(operation: Operation, name: str, password: str) -> bool:
@@ -92,7 +92,10 @@ async def list_users(operation: Operation) -> list[UserInfo]:
     return [
         UserInfo(
             user.name,
-            {_MECHANISMS.get(one.mechanism, "UNKNOWN"): one.iterations for one in user.credentials},
+            {
+                _MECHANISMS.get(credential.mechanism, "UNKNOWN"): credential.iterations
+                for credential in user.credentials
+            },
         )
         for user in response.users
     ]
@@ -120,15 +123,15 @@ async def revoke_token(operation: Operation, token_id: str) -> None:
 async def list_tokens(operation: Operation) -> list[TokenInfo]:
     """Return all tokens."""
     response = await operation.call(methods.LIST_TOKENS, pb.ListTokensRequest())
-    return [_token(one) for one in response.tokens]
+    return [_token(token) for token in response.tokens]
 
 
 async def create_acls(operation: Operation, acls: Iterable[Acl]) -> list[Acl]:
     """Add ACLs, and return those that are new."""
-    request = pb.CreateAclsRequest(acls=[_message(one) for one in acls])
+    request = pb.CreateAclsRequest(acls=[_message(acl) for acl in acls])
     if not request.acls:
         return []
-    return [_acl(one) for one in (await operation.call(methods.CREATE_ACLS, request)).created]
+    return [_acl(acl) for acl in (await operation.call(methods.CREATE_ACLS, request)).created]
 
 
 async def delete_acls(
@@ -136,15 +139,15 @@ async def delete_acls(
 ) -> list[Acl]:
     """Delete the ACLs that match any of the filters, and return them."""
     request = pb.DeleteAclsRequest(
-        filters=[_filter(one) for one in filters], validate_only=validate_only
+        filters=[_filter(acl_filter) for acl_filter in filters], validate_only=validate_only
     )
-    return [_acl(one) for one in (await operation.call(methods.DELETE_ACLS, request)).deleted]
+    return [_acl(acl) for acl in (await operation.call(methods.DELETE_ACLS, request)).deleted]
 
 
 async def list_acls(operation: Operation, wanted: AclFilter | None) -> list[Acl]:
     """Return the ACLs that match a filter."""
     request = pb.ListAclsRequest(filter=_filter(wanted or AclFilter()))
-    return [_acl(one) for one in (await operation.call(methods.LIST_ACLS, request)).acls]
+    return [_acl(acl) for acl in (await operation.call(methods.LIST_ACLS, request)).acls]
 
 
 async def check_access(operation: Operation, /, **fields: str) -> AccessDecision:
@@ -176,10 +179,10 @@ async def list_quotas(operation: Operation) -> dict[QuotaEntity, dict[str, float
     response = await operation.call(methods.LIST_QUOTAS, pb.ListQuotasRequest())
     return {
         QuotaEntity(
-            one.entity.user if one.entity.HasField("user") else None,
-            one.entity.client_id if one.entity.HasField("client_id") else None,
-        ): dict(sorted(one.limits.items()))
-        for one in response.quotas
+            quota.entity.user if quota.entity.HasField("user") else None,
+            quota.entity.client_id if quota.entity.HasField("client_id") else None,
+        ): dict(sorted(quota.limits.items()))
+        for quota in response.quotas
     }
 
 

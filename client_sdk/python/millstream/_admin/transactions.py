@@ -25,13 +25,13 @@ async def list_transactions(
 ) -> list[TransactionInfo]:
     """Return the transactional ids that match all filters."""
     request = pb.ListTransactionsRequest(
-        states=[_state_number(one) for one in states],
-        producer_ids=[_unsigned("a producer id", one) for one in producer_ids],
+        states=[_state_number(state) for state in states],
+        producer_ids=[_unsigned("a producer id", producer_id) for producer_id in producer_ids],
     )
     if min_duration_ms is not None:
         request.min_duration_ms = _unsigned("min_duration_ms", min_duration_ms)
     response = await operation.call(methods.LIST_TRANSACTIONS, request)
-    return [_info(one) for one in response.transactions]
+    return [_info(transaction) for transaction in response.transactions]
 
 
 async def describe_transaction(operation: Operation, transactional_id: str) -> TransactionInfo:
@@ -52,7 +52,7 @@ async def list_hanging_transactions(
     """Return the hanging transactions of some topics, or of all topics."""
     request = pb.ListHangingTransactionsRequest(topics=topics)
     response = await operation.call(methods.LIST_HANGING_TRANSACTIONS, request)
-    return [_hanging(one) for one in response.transactions]
+    return [_hanging(transaction) for transaction in response.transactions]
 
 
 async def abort_hanging_transaction(

@@ -413,8 +413,8 @@ _loops: "weakref.WeakSet[LoopThread]" = weakref.WeakSet()
 
 
 def _rest_at_exit() -> None:
-    for one in list(_loops):
-        one.rest()
+    for loop_thread in list(_loops):
+        loop_thread.rest()
 
 
 atexit.register(_rest_at_exit)

@@ -52,7 +52,7 @@ class Reachability:
             error = type(error)(f"{error.message}; {remedy}", details={"setting": setting})
         if has_answered:
             return error
-        node = next((one for one in self._nodes() if one.address == address), None)
+        node = next((node for node in self._nodes() if node.address == address), None)
         if node is None or address in self._config.bootstrap_servers:
             return error
         verb = "did not respond" if error.code == "TIMED_OUT" else "cannot be reached"

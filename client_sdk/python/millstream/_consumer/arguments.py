@@ -12,10 +12,10 @@ def topics_and_config(
     topics: tuple[str | Mapping[str, Any], ...], config: Mapping[str, Any] | None
 ) -> tuple[tuple[str, ...], Mapping[str, Any] | None]:
     """Separate topic names from settings, which other clients take as the first argument."""
-    names = tuple(one for one in topics if isinstance(one, str))
-    for one in topics:
-        if not isinstance(one, str):
-            config = {**one, **(config or {})}
+    names = tuple(topic for topic in topics if isinstance(topic, str))
+    for topic in topics:
+        if not isinstance(topic, str):
+            config = {**topic, **(config or {})}
     return names, config
 
 

@@ -340,7 +340,9 @@ class ConsumerCore:
 
     def assignment(self) -> set[TopicPartition]:
         """The partitions that are being read."""
-        return {name for name, one in self.fetcher.partitions.items() if not one.revoked}
+        return {
+            name for name, partition in self.fetcher.partitions.items() if not partition.revoked
+        }
 
     def seek(self, name: TopicPartition, position: OffsetAndEpoch) -> None:
         """Read a partition from an offset."""
@@ -434,10 +436,12 @@ class ConsumerCore:
         held = {name: known[name] for name in offsets if name in known}
 
         def was_reassigned() -> bool:
-            return any(known.get(name, one) is not one for name, one in held.items())
+            return any(
+                known.get(name, partition) is not partition for name, partition in held.items()
+            )
 
         if not self._is_member:
-            ticket.generations = {name: one.generation for name, one in held.items()}
+            ticket.generations = {name: partition.generation for name, partition in held.items()}
             messages = offset_messages(ticket)
             return GroupOffsets(self.config.group_id, "", 0, messages, was_reassigned)
         for name in offsets:

@@ -35,7 +35,9 @@ class Delivery:
     def has_ready(self) -> bool:
         """True if there may be records to deliver."""
         ready = self._fetcher.ready
-        return self.chunk is not None or bool(ready and any(one.deliverable for one in ready))
+        return self.chunk is not None or bool(
+            ready and any(partition.deliverable for partition in ready)
+        )
 
     def mark_processed(self) -> None:
         """Record that the application has processed all delivered records."""

@@ -81,7 +81,7 @@ class Driver:
     def cluster_changed(self, change: ClusterChange) -> None:
         """Disconnect from a fenced coordinator, whose stream would stay open if it is frozen."""
         coordinator = self._coordinator
-        if coordinator and any(one.node_id == coordinator.node_id for one in change.fenced_nodes):
+        if coordinator and any(node.node_id == coordinator.node_id for node in change.fenced_nodes):
             for stream_id in list(self._groups):
                 self._end(self._groups.pop(stream_id), flush=False)
                 error = UnavailableError(f"the coordinator at {coordinator.address} was fenced")
@@ -134,7 +134,7 @@ class Driver:
     def _end(self, stream: Stream | None, *, flush: bool) -> None:
         if stream is not None:
             stream.close(flush=flush)
-            self._ended = {one for one in self._ended if not one.done}
+            self._ended = {task for task in self._ended if not task.done}
             self._ended.add(stream)
 
     async def _call(self, call: Call) -> None:

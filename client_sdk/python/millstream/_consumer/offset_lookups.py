@@ -92,7 +92,7 @@ class OffsetLookups:
 
     def take(self, now_ms: int) -> Call | None:
         """Return the request for all lookups that are due."""
-        for lookup in [one for one in self._lookups if _expired(one, now_ms)]:
+        for lookup in [lookup for lookup in self._lookups if _expired(lookup, now_ms)]:
             self._end(lookup, None, TimedOutError("the offset lookup timed out"))
         due = [
             lookup

@@ -15,7 +15,7 @@ class OffsetQueries:
     """The offset queries of one call, one per partition."""
 
     def __init__(self, positions: Mapping[TopicPartition, broker_service_pb2.Position]) -> None:
-        self._positions = {TopicPartition(*name): one for name, one in positions.items()}
+        self._positions = {TopicPartition(*name): position for name, position in positions.items()}
         self._answers: dict[TopicPartition, broker_service_pb2.OffsetAnswer] = {}
         self._errors: dict[TopicPartition, MillstreamError] = {}
 
@@ -100,11 +100,11 @@ def read_committed(
 ) -> dict[TopicPartition, OffsetAndMetadata | None]:
     """Return the committed offset of each partition, or None if it has none."""
     known = {
-        TopicPartition(one.topic, one.partition): OffsetAndMetadata(
-            one.offset,
-            one.metadata,
-            one.leader_epoch if one.HasField("leader_epoch") else None,
+        TopicPartition(offset.topic, offset.partition): OffsetAndMetadata(
+            offset.offset,
+            offset.metadata,
+            offset.leader_epoch if offset.HasField("leader_epoch") else None,
         )
-        for one in answer.offsets
+        for offset in answer.offsets
     }
     return {TopicPartition(*name): known.get(TopicPartition(*name)) for name in names}

@@ -173,7 +173,7 @@ class StartingOffsets:
         self._under_way = True
         request = group_coordinator_service_pb2.FetchOffsetsRequest(
             group_id=self._group_id,
-            partitions=by_topic({name: one.topic_id for name, one in asked.items()}),
+            partitions=by_topic({name: partition.topic_id for name, partition in asked.items()}),
             require_stable=True,
         )
 
@@ -183,7 +183,11 @@ class StartingOffsets:
             now_ms: int,
         ) -> None:
             self._under_way = False
-            waiting = [one for name, one in asked.items() if self._wanted.get(name) is one]
+            waiting = [
+                partition
+                for name, partition in asked.items()
+                if self._wanted.get(name) is partition
+            ]
             if isinstance(error, UnstableOffsetCommitError):
                 self._note_pending(now_ms)
             if response is not None:
@@ -221,7 +225,7 @@ class StartingOffsets:
         now_ms: int,
     ) -> None:
         known: dict[tuple[bytes | str, int], group_coordinator_service_pb2.CommittedOffset] = {
-            (one.topic_id or one.topic, one.partition): one for one in offsets
+            (offset.topic_id or offset.topic, offset.partition): offset for offset in offsets
         }
         for partition in waiting:
             self._wanted.pop(partition.name, None)

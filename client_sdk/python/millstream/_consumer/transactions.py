@@ -346,7 +346,7 @@ class TransactionOffsets:
         self.loop.current = None
         self._explicit.clear()
         partitions = self._partitions.values()
-        has_records = any(one.position != one.processed for one in partitions)
+        has_records = any(partition.position != partition.processed for partition in partitions)
         # A poll that is in progress still returns the records that it has taken.
         stale = in_poll and has_records
         self._conflict = "the consumer was rewound while it returned records" if stale else ""

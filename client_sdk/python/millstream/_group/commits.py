@@ -209,7 +209,7 @@ class CommitQueue:
     def expire(self, now_ms: int) -> bool:
         """Fail commits whose deadline has passed. Returns True if one of them was in flight."""
         tickets = [*self._waiting, *([self._sent] if self._sent is not None else [])]
-        overdue = [one for one in tickets if now_ms >= one.deadline_ms and not one.done]
+        overdue = [ticket for ticket in tickets if now_ms >= ticket.deadline_ms and not ticket.done]
         for ticket in overdue:
             ticket.fail(TimedOutError("the coordinator did not respond to the commit in time"))
         self._waiting = deque(ticket for ticket in self._waiting if not ticket.done)

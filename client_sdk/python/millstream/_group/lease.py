@@ -29,7 +29,11 @@ class Lease:
     def agree(self, session_timeout_ms: int, heartbeat_interval_ms: int, now_ms: int) -> None:
         """Adopt the timeouts from the coordinator's join response. With 0, the member decides."""
         self.session_timeout_ms = session_timeout_ms or self.session_timeout_ms
-        intervals = [one for one in (heartbeat_interval_ms, self._interval_wanted_ms) if one]
+        intervals = [
+            interval_ms
+            for interval_ms in (heartbeat_interval_ms, self._interval_wanted_ms)
+            if interval_ms
+        ]
         self._interval_ms = min(intervals, default=max(1, self.session_timeout_ms // 3))
         self.heartbeat_at_ms = now_ms + self._interval_ms
 

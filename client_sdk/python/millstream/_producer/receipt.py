@@ -170,9 +170,9 @@ class AsyncReceipt(_Place):
     def remove_done_callback(self, function: "Callable[[AsyncReceipt], object]") -> int:
         """Remove a callback, and return how many times it had been added."""
         waiters = self.batch.waiters
-        found = [one for one in waiters if getattr(one, "key", None) == (function, self)]
-        for one in found:
-            waiters.remove(one)
+        found = [waiter for waiter in waiters if getattr(waiter, "key", None) == (function, self)]
+        for waiter in found:
+            waiters.remove(waiter)
         return len(found)
 
     def __await__(self) -> Generator[Any, None, RecordMetadata]:

@@ -126,9 +126,13 @@ def _as_message(identity: ProducerIdentity) -> pb.ProducerEpoch:
 def _worst_error(response: group_pb.CommitTransactionOffsetsResponse) -> MillstreamError | None:
     """Return the error of an offset, preferring one that a retry cannot fix."""
     errors = [
-        from_reason(one.error, f"{one.topic}-{one.partition}: {one.message}", one.retry)
-        for one in response.results
-        if one.error
+        from_reason(
+            result.error, f"{result.topic}-{result.partition}: {result.message}", result.retry
+        )
+        for result in response.results
+        if result.error
     ]
-    final = (one for one in errors if not one.retriable or isinstance(one, UnknownTopicError))
+    final = (
+        error for error in errors if not error.retriable or isinstance(error, UnknownTopicError)
+    )
     return next(final, errors[0] if errors else None)

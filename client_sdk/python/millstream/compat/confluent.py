@@ -315,9 +315,9 @@ class Producer:
         if not isinstance(group_metadata, Consumer):
             raise TypeError("group_metadata must be the result of consumer_group_metadata()")
         offsets = {
-            one.place: OffsetAndMetadata(one.offset, one.metadata or "")
-            for one in positions
-            if one.offset >= 0
+            position.place: OffsetAndMetadata(position.offset, position.metadata or "")
+            for position in positions
+            if position.offset >= 0
         }
         with _as_kafka():
             self._client._send_offsets(
@@ -406,7 +406,7 @@ class Consumer:
     ) -> None:
         """Subscribe to topics. A name that begins with ^ is a regular expression."""
         given = {"on_assign": on_assign, "on_revoke": on_revoke, "on_lost": on_lost}
-        functions = {name: one for name, one in given.items() if one is not None}
+        functions = {name: function for name, function in given.items() if function is not None}
         patterns = [f"{name[1:]}.*" for name in topics if name.startswith("^")]
         with _as_kafka():
             self._client.subscribe(
@@ -423,10 +423,10 @@ class Consumer:
     def assign(self, partitions: Sequence[TopicPartition]) -> None:
         """Read exactly these partitions, starting at their offsets if those are set."""
         with _as_kafka():
-            self._client.assign([one.place for one in partitions])
-        for one in partitions:
-            if one.offset != OFFSET_INVALID:
-                self.seek(one)
+            self._client.assign([partition.place for partition in partitions])
+        for partition in partitions:
+            if partition.offset != OFFSET_INVALID:
+                self.seek(partition)
 
     def unassign(self) -> None:
         """Remove the manual assignment."""
@@ -447,7 +447,7 @@ class Consumer:
     def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Message]:
         """Return up to ``num_messages`` records."""
         with _as_kafka():
-            return [Message(one) for one in self._client.consume(num_messages, _s(timeout))]
+            return [Message(record) for record in self._client.consume(num_messages, _s(timeout))]
 
     def store_offsets(
         self, message: Message | None = None, offsets: Sequence[TopicPartition] | None = None
@@ -456,8 +456,8 @@ class Consumer:
         if self._stored is None:
             text = "store_offsets() needs enable.auto.offset.store=false"
             raise KafkaException(KafkaError(millstream.InvalidRequestError(text)))
-        for one in _given_offsets(message, offsets):
-            self._stored[one.place] = one.offset
+        for position in _given_offsets(message, offsets):
+            self._stored[position.place] = position.offset
 
     def commit(
         self,
@@ -467,7 +467,10 @@ class Consumer:
     ) -> list[TopicPartition] | None:
         """Commit a message, offsets, or everything that was read or stored."""
         given = _given_offsets(message, offsets)
-        wanted = {one.place: OffsetAndMetadata(one.offset, one.metadata or "") for one in given}
+        wanted = {
+            position.place: OffsetAndMetadata(position.offset, position.metadata or "")
+            for position in given
+        }
         if self._stored is not None and not given:
             wanted = {place: OffsetAndMetadata(offset) for place, offset in self._stored.items()}
             if not wanted:
@@ -480,14 +483,14 @@ class Consumer:
         self, partitions: Sequence[TopicPartition], timeout: float = -1
     ) -> list[TopicPartition]:
         """Return the committed offsets."""
-        places = [one.place for one in partitions]
+        places = [partition.place for partition in partitions]
         with _as_kafka():
             found = self._client.committed_offsets(places, timeout_ms=_ms(timeout))
         return [
             TopicPartition(*place)
-            if one is None
-            else TopicPartition(*place, one.offset, one.metadata)
-            for place, one in found.items()
+            if commit is None
+            else TopicPartition(*place, commit.offset, commit.metadata)
+            for place, commit in found.items()
         ]
 
     def consumer_group_metadata(self) -> Self:
@@ -498,7 +501,8 @@ class Consumer:
         """Return the offset of the next record to be read from each partition."""
         with _as_kafka():
             return [
-                TopicPartition(*one.place, self._client.position(one.place)) for one in partitions
+                TopicPartition(*partition.place, self._client.position(partition.place))
+                for partition in partitions
             ]
 
     def seek(self, partition: TopicPartition) -> None:
@@ -517,12 +521,12 @@ class Consumer:
     def pause(self, partitions: Sequence[TopicPartition]) -> None:
         """Stop returning records from these partitions."""
         with _as_kafka():
-            self._client.pause(*(one.place for one in partitions))
+            self._client.pause(*(partition.place for partition in partitions))
 
     def resume(self, partitions: Sequence[TopicPartition]) -> None:
         """Resume returning records from these partitions."""
         with _as_kafka():
-            self._client.resume(*(one.place for one in partitions))
+            self._client.resume(*(partition.place for partition in partitions))
 
     def get_watermark_offsets(
         self, partition: TopicPartition, timeout: float = -1, cached: bool = False
@@ -537,12 +541,12 @@ class Consumer:
         self, partitions: Sequence[TopicPartition], timeout: float = -1
     ) -> list[TopicPartition]:
         """Look up offsets by timestamp. Pass each timestamp in the partition's ``offset``."""
-        times = {one.place: one.offset for one in partitions}
+        times = {partition.place: partition.offset for partition in partitions}
         with _as_kafka():
             found = self._client.offsets_for_times(times, timeout_ms=_ms(timeout))
         return [
-            TopicPartition(*place, OFFSET_END if one is None else one.offset)
-            for place, one in found.items()
+            TopicPartition(*place, OFFSET_END if commit is None else commit.offset)
+            for place, commit in found.items()
         ]
 
     def list_topics(self, topic: str | None = None, timeout: float = -1) -> "ClusterMetadata":
@@ -592,7 +596,9 @@ class TopicMetadata:
 
     def __init__(self, info: millstream.TopicInfo) -> None:
         self.topic = info.name
-        self.partitions = {one.partition: PartitionMetadata(one) for one in info.partitions}
+        self.partitions = {
+            partition.partition: PartitionMetadata(partition) for partition in info.partitions
+        }
         self.error: KafkaError | None = None
 
 
@@ -611,8 +617,10 @@ class ClusterMetadata:
     ) -> None:
         self.cluster_id = cluster.cluster_id
         self.controller_id = -1 if cluster.controller_id is None else cluster.controller_id
-        self.brokers = {one.node_id: BrokerMetadata(one) for one in cluster.nodes if one.is_broker}
-        self.topics = {one.name: TopicMetadata(one) for one in topics}
+        self.brokers = {
+            node.node_id: BrokerMetadata(node) for node in cluster.nodes if node.is_broker
+        }
+        self.topics = {topic.name: TopicMetadata(topic) for topic in topics}
 
 
 class NewTopic:
@@ -663,12 +671,15 @@ class AdminClient:
     ) -> "dict[str, Future[None]]":
         """Create topics, and return a completed future for each."""
 
-        def create(admin: millstream.Admin, one: NewTopic) -> None:
-            partitions, replicas = max(0, one.num_partitions), max(0, one.replication_factor)
-            wanted = millstream.NewTopic(one.topic, partitions, replicas, one.config)
+        def create(admin: millstream.Admin, new_topic: NewTopic) -> None:
+            partitions, replicas = (
+                max(0, new_topic.num_partitions),
+                max(0, new_topic.replication_factor),
+            )
+            wanted = millstream.NewTopic(new_topic.topic, partitions, replicas, new_topic.config)
             admin.create_topics([wanted], validate_only=validate_only)
 
-        return self._each({one.topic: one for one in new_topics}, create)
+        return self._each({new_topic.topic: new_topic for new_topic in new_topics}, create)
 
     def delete_topics(self, topics: Sequence[str], **_: Any) -> "dict[str, Future[None]]":
         """Delete topics, and return a completed future for each."""

@@ -127,7 +127,9 @@ class Offsets:
     ) -> pb.DeleteRecordsResponse:
         """Advance log start offsets. Each deletion succeeds or fails on its own."""
         _check_count(len(request.deletions), "deletions")
-        await self._routing.catch_up((one.topic, [one.partition]) for one in request.deletions)
+        await self._routing.catch_up(
+            (deletion.topic, [deletion.partition]) for deletion in request.deletions
+        )
 
         async def answer(deletion: pb.RecordDeletion) -> pb.RecordDeletionResult:
             try:

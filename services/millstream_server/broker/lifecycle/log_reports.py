@@ -141,6 +141,6 @@ class LogReports:
 
 
 def _forget(waiting: dict[Key, Report], sent: Mapping[Key, Report]) -> None:
-    for key, one in sent.items():
-        if waiting.get(key) == one:
+    for key, report in sent.items():
+        if waiting.get(key) == report:
             del waiting[key]

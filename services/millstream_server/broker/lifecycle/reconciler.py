@@ -376,7 +376,9 @@ class Reconciler:
             raise error
         assert start_offset is not None
         ends = log.end_offset, log.synced_end_offset
-        markers = [one.marker.offset for one in log.producers.transactional() if one.marker]
+        markers = [
+            producer.marker.offset for producer in log.producers.transactional() if producer.marker
+        ]
         replica.deliver(own.begin_epoch(state.leader_epoch, start_offset, *ends, markers))
         self._sync_if_behind(replica)
         self._on_led((own.topic_id, own.number))

@@ -42,6 +42,6 @@ def short_without(image: Image, node_id: int) -> int:
 def _has_joining_replica(partition: PartitionState, nodes: Mapping[int, NodeState]) -> bool:
     return any(
         node.may_lead
-        for one in partition.target
-        if one not in partition.isr and (node := nodes.get(one)) is not None
+        for replica_id in partition.target
+        if replica_id not in partition.isr and (node := nodes.get(replica_id)) is not None
     )

@@ -35,33 +35,33 @@ def cluster_facts(
 ) -> ClusterFacts:
     """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
     return ClusterFacts(
-        nodes=[_node_facts(one) for one in image.nodes.values()],
+        nodes=[_node_facts(node) for node in image.nodes.values()],
         partitions=[
             PartitionFacts(
                 topic.name,
-                one.number,
-                one.leader_id is not None,
-                len(one.replicas),
-                len(one.isr),
-                len(one.isr) < one.min_isr,
-                one.target,
-                transaction_ages_ms.get((topic.topic_id, one.number), 0),
+                partition.number,
+                partition.leader_id is not None,
+                len(partition.replicas),
+                len(partition.isr),
+                len(partition.isr) < partition.min_isr,
+                partition.target,
+                transaction_ages_ms.get((topic.topic_id, partition.number), 0),
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))
-            for one in topic.partitions
+            for partition in topic.partitions
         ],
         has_controller=bool(image.controller_id),
         quorum_has_leader=quorum.HasField("leader_id"),
-        disconnected_voter_ids=[one.node_id for one in quorum.nodes if not one.connected],
+        disconnected_voter_ids=[node.node_id for node in quorum.nodes if not node.connected],
         disk_problems={
             node_id: reason
             for node_id, response in disks.items()
-            for one in response.log_dirs
-            if (reason := one.refusal or one.offline_reason)
+            for log_dir in response.log_dirs
+            if (reason := log_dir.refusal or log_dir.offline_reason)
         },
         silent_broker_ids=silent_broker_ids,
-        voter_ids=[one.node_id for one in quorum.nodes],
+        voter_ids=[node.node_id for node in quorum.nodes],
         retention=[
             RetentionFacts(name, applied, image.retention.configured(name))
             for name, applied in image.retention.applied().items()
@@ -71,8 +71,10 @@ def cluster_facts(
 
 
 def _node_facts(node: NodeState) -> NodeFacts:
-    ports = [(one.name, "listeners") for one in node.listeners if one.port]
-    ports += [(one.name, "kafka.listener") for one in node.listeners if one.kafka_port]
+    ports = [(listener.name, "listeners") for listener in node.listeners if listener.port]
+    ports += [
+        (listener.name, "kafka.listener") for listener in node.listeners if listener.kafka_port
+    ]
     return NodeFacts(
         node.node_id, node.roles, node.fenced, node.host, node.rack, node.decommissioning, ports
     )
@@ -92,6 +94,6 @@ def health_response(facts: ClusterFacts, access: Access) -> pb.DescribeHealthRes
             )
             for finding in findings
         ],
-        topic_count=len({one.topic for one in facts.partitions}),
+        topic_count=len({partition.topic for partition in facts.partitions}),
         partition_count=len(facts.partitions),
     )

@@ -70,7 +70,9 @@ class OwnUsage:
         traffic = self._traffic.recent(clock.monotonic_ms())
         response = pb.GetReplicaUsageResponse()
         topics: dict[bytes, pb.HostedTopic] = {}
-        found = [one for one in self._replicas.by_key.items() if not wanted or one[0][0] in wanted]
+        found = [
+            entry for entry in self._replicas.by_key.items() if not wanted or entry[0][0] in wanted
+        ]
         for count, ((topic_id, _), replica) in enumerate(found, start=1):
             if topic_id not in topics:
                 rates = traffic.of_topic(replica.counters)
@@ -166,11 +168,13 @@ class OwnUsage:
             now_ms = self._context.clock.monotonic_ms()
             # A new leader does not know the offsets of a follower that has not reported to it.
             known = [
-                one for one in state.replicas if one == state.node_id or one in state.followers.ends
+                replica_id
+                for replica_id in state.replicas
+                if replica_id == state.node_id or replica_id in state.followers.ends
             ]
             described.replica_ids.extend(known)
-            described.lag_records.extend([state.lag_records(one) for one in known])
-            described.lag_ms.extend([state.lag_ms(one, now_ms) for one in known])
+            described.lag_records.extend([state.lag_records(replica_id) for replica_id in known])
+            described.lag_ms.extend([state.lag_ms(replica_id, now_ms) for replica_id in known])
 
 
 USAGE_SERVICE = Service(

@@ -141,7 +141,7 @@ class MonitoringServicer:
             self._brokers_with_overdue_records(image),
         )
         # Another broker responds if the advertised address is really that broker's.
-        own = {node_id: one for node_id, one in disks.items() if one.node_id == node_id}
+        own = {node_id: disk for node_id, disk in disks.items() if disk.node_id == node_id}
         silent_ids = [*failures, *disks.keys() - own]
         return cluster_facts(self._plane.image, quorum, own, silent_ids, ages_ms, overdue_ids)
 
@@ -157,9 +157,9 @@ class MonitoringServicer:
 
         responses, _ = await ask_each(_brokers(image), ask)
         return {
-            (one.topic_id, one.partition): one.age_ms
+            (partition.topic_id, partition.partition): partition.age_ms
             for response in responses.values()
-            for one in response.partitions
+            for partition in response.partitions
         }
 
     async def _brokers_with_overdue_records(self, image: Image) -> list[int]:
@@ -191,14 +191,19 @@ class MonitoringServicer:
         found, failures = await ask_each(_brokers(image), ask)
         for node_id, failure in failures.items():
             found[node_id] = pb.BrokerUsage(node_id=node_id, failure=f"broker {node_id} {failure}")
-        return pb.DescribeBrokerUsageResponse(brokers=[found[one] for one in sorted(found)])
+        return pb.DescribeBrokerUsageResponse(brokers=[found[node_id] for node_id in sorted(found)])
 
     async def _collect_replicas(self, named: Sequence[TopicState]) -> ReplicaReports:
         """Ask the brokers that host these topics, or all brokers about all topics."""
         image = self._plane.image
         brokers, request = _brokers(image), usage_pb.GetReplicaUsageRequest()
         if named:
-            hosts = {host for topic in named for one in topic.partitions for host in one.replicas}
+            hosts = {
+                host
+                for topic in named
+                for partition in topic.partitions
+                for host in partition.replicas
+            }
             brokers = [node for node in brokers if node.node_id in hosts]
             request.topic_ids.extend(topic.topic_id for topic in named)
             request.min_version = image.version

@@ -44,15 +44,16 @@ def _usage(
         name=topic.name,
         internal=topic.internal,
         partition_count=len(partitions),
-        replication_factor=max(len(one.replicas) for one in partitions),
-        offline_partition_count=sum(one.leader_id is None for one in partitions),
+        replication_factor=max(len(partition.replicas) for partition in partitions),
+        offline_partition_count=sum(partition.leader_id is None for partition in partitions),
         under_replicated_partition_count=sum(
-            one.leader_id is not None and len(one.isr) < len(one.replicas) for one in partitions
+            partition.leader_id is not None and len(partition.isr) < len(partition.replicas)
+            for partition in partitions
         ),
         traffic=pb.Traffic(
-            records_in_per_s=sum(one.traffic.records_in_per_s for one in hosted.values()),
-            bytes_in_per_s=sum(one.traffic.bytes_in_per_s for one in hosted.values()),
-            bytes_out_per_s=sum(one.traffic.bytes_out_per_s for one in hosted.values()),
+            records_in_per_s=sum(replica.traffic.records_in_per_s for replica in hosted.values()),
+            bytes_in_per_s=sum(replica.traffic.bytes_in_per_s for replica in hosted.values()),
+            bytes_out_per_s=sum(replica.traffic.bytes_out_per_s for replica in hosted.values()),
         ),
     )
     # By partition number and node id.
@@ -62,11 +63,13 @@ def _usage(
             reported.setdefault(replica.partition, {})[node_id] = replica
     for partition in partitions:
         replicas = reported.get(partition.number, {})
-        sizes = [one.size_bytes for one in replicas.values()]
+        sizes = [replica.size_bytes for replica in replicas.values()]
         usage.disk_bytes += sum(sizes)
         leader = _leader(partition, replicas)
         # Without a leader, the largest replica is the best estimate of the partition.
-        main = leader or max(replicas.values(), key=lambda one: one.size_bytes, default=None)
+        main = leader or max(
+            replicas.values(), key=lambda replica: replica.size_bytes, default=None
+        )
         if main is not None:
             usage.size_bytes += main.size_bytes
             usage.record_count += max(0, main.high_watermark - main.log_start_offset)

@@ -40,11 +40,13 @@ class RecentTraffic:
 
     def total(self) -> pb.Traffic:
         """Return the rates of all topics except the internal ones."""
-        return _rates(_sum(one.total for one in self._intervals), self._duration_ms)
+        return _rates(_sum(interval.total for interval in self._intervals), self._duration_ms)
 
     def of_topic(self, counters: TopicCounters) -> pb.Traffic:
         """Return the rates of the topic with these counters."""
-        counts = (one.topics[counters] for one in self._intervals if counters in one.topics)
+        counts = (
+            interval.topics[counters] for interval in self._intervals if counters in interval.topics
+        )
         return _rates(_sum(counts), self._duration_ms)
 
 
@@ -79,16 +81,23 @@ class TrafficHistory:
         return RecentTraffic([*self._intervals, self._interval_until(self._read())], now_ms)
 
     def _read(self) -> dict[TopicCounters, _Counts]:
-        return {one: (one.records_in, one.bytes_in, one.bytes_out) for one in self._topics.values()}
+        return {
+            topic_traffic: (
+                topic_traffic.records_in,
+                topic_traffic.bytes_in,
+                topic_traffic.bytes_out,
+            )
+            for topic_traffic in self._topics.values()
+        }
 
     def _interval_until(self, counts: Mapping[TopicCounters, _Counts]) -> _Interval:
         topics = {
-            one: (now[0] - before[0], now[1] - before[1], now[2] - before[2])
-            for one, now in counts.items()
-            if now != (before := self._sampled.get(one, _NOTHING))
+            topic: (now[0] - before[0], now[1] - before[1], now[2] - before[2])
+            for topic, now in counts.items()
+            if now != (before := self._sampled.get(topic, _NOTHING))
         }
         internal = [self._topics.get(name) for name in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)]
-        total = _sum(added for one, added in topics.items() if one not in internal)
+        total = _sum(added for topic, added in topics.items() if topic not in internal)
         return _Interval(self._sampled_ms, topics, total)
 
 

@@ -215,7 +215,7 @@ def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> in
     )
     if len(records) > record_bytes_max:
         for key, value, pairs in zip(keys or (), values or (), headers or repeat(()), strict=False):
-            size = sum(len(name.encode("utf-8", kept)) + len(one or b"") for name, one in pairs)
+            size = sum(len(name.encode("utf-8", kept)) + len(part or b"") for name, part in pairs)
             check_record_size(size + len(key or b"") + len(value or b""), record_bytes_max)
     max_ms = header.base_timestamp_ms + max(times or (0,))
     _check_time(header.base_timestamp_ms + min(times or (0,)))

@@ -296,8 +296,8 @@ def _build(
         if own := record.headers:
             headers.append(
                 [
-                    (one.name, one.value or (b"" if one.HasField("value") else None))
-                    for one in own[:]
+                    (header.name, header.value or (b"" if header.HasField("value") else None))
+                    for header in own[:]
                 ]
             )
         else:

@@ -9,7 +9,7 @@ from millstream_server.storage.model.appends import IncomingBatch
 
 def with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBatch]:
     """Return the batches compressed with ``codec``. Their payloads must already be validated."""
-    return [one if one.header.codec == codec else _recoded(one, codec) for one in batches]
+    return [batch if batch.header.codec == codec else _recoded(batch, codec) for batch in batches]
 
 
 def _recoded(batch: IncomingBatch, codec: int) -> IncomingBatch:

@@ -155,7 +155,7 @@ class Followers:
 
     def synced_ends(self) -> dict[int, int]:
         """Return the synced end offset of each follower, or ``NO_END`` before its first report."""
-        return {node_id: one.synced_end_offset for node_id, one in self._by_id.items()}
+        return {node_id: follower.synced_end_offset for node_id, follower in self._by_id.items()}
 
     def begins_at(self, node_id: int, start_offset: int) -> None:
         """Record the log start offset that a follower has reported."""
@@ -170,7 +170,7 @@ class Followers:
 
     def still_have(self, node_ids: Iterable[int], offset: int) -> list[int]:
         """Return the followers in ``node_ids`` that may still have records below ``offset``."""
-        return [one for one in node_ids if self._may_have(self._by_id.get(one), offset)]
+        return [node_id for node_id in node_ids if self._may_have(self._by_id.get(node_id), offset)]
 
     @staticmethod
     def _may_have(follower: FollowerProgress | None, offset: int) -> bool:

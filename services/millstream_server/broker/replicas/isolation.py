@@ -22,7 +22,7 @@ _GRPC_LEVELS: dict[int, Isolation] = {
     pb.ISOLATION_LEVEL_READ_UNCOMMITTED: READ_UNCOMMITTED,
     pb.ISOLATION_LEVEL_READ_COMMITTED: READ_COMMITTED,
 }
-_KAFKA_LEVELS = {one.value: one for one in Isolation}
+_KAFKA_LEVELS = {isolation.value: isolation for isolation in Isolation}
 
 
 def grpc_isolation(level: int) -> Isolation:

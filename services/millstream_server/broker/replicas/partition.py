@@ -145,7 +145,7 @@ class Partition:
         self._set_ends(end_offset, synced_end_offset)
         # This is below the log end offset if the epoch began before the log was last opened.
         self.epoch_start_offset = start_offset
-        self.markers = deque(sorted(one for one in markers if one >= self.high_watermark))
+        self.markers = deque(sorted(offset for offset in markers if offset >= self.high_watermark))
         return self._advance()
 
     def _set_ends(self, end_offset: int, synced_end_offset: int) -> None:

@@ -33,17 +33,17 @@ class PendingProgress(Generic[P]):
         # The partitions for the next ``take``.
         self.due: dict[P, None] = {}
 
-    def note(self, one: P) -> None:
+    def note(self, cursor: P) -> None:
         """Schedule a partition's offsets to be sent, unless records carry them first."""
-        if one not in self._stale:
-            self._stale[one] = (one.sent_watermark, one.sent_start)
+        if cursor not in self._stale:
+            self._stale[cursor] = (cursor.sent_watermark, cursor.sent_start)
             if self._timer is None:
                 self._timer = self._call_later(self._delay_s, self._elapsed)
 
     def take(self) -> list[P]:
         """Remove and return the partitions whose offsets must be sent now."""
         due, self.due = self.due, {}
-        return [one for one in due if not one.closed and one.progress_unknown]
+        return [cursor for cursor in due if not cursor.closed and cursor.progress_unknown]
 
     def close(self) -> None:
         """Stop the timer, and release the partitions."""
@@ -55,12 +55,12 @@ class PendingProgress(Generic[P]):
     def _elapsed(self) -> None:
         self._timer = None
         stale, self._stale = self._stale, {}
-        for one, sent in stale.items():
-            if one.closed or not one.progress_unknown:
+        for cursor, sent in stale.items():
+            if cursor.closed or not cursor.progress_unknown:
                 continue
-            if sent == (one.sent_watermark, one.sent_start):
-                self.due[one] = None
+            if sent == (cursor.sent_watermark, cursor.sent_start):
+                self.due[cursor] = None
             else:  # Records have carried newer offsets, and the next records probably will too.
-                self.note(one)
+                self.note(cursor)
         if self.due:
             self._wake()

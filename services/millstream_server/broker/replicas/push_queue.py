@@ -142,25 +142,25 @@ class PushQueue(Generic[P]):
         if self._starved:
             self._feed()
 
-    def offer(self, one: P) -> None:
+    def offer(self, cursor: P) -> None:
         """Queue a partition if it has records to push."""
-        if not one.queued and not one.closed and one.has_records:
-            self.add(one)
+        if not cursor.queued and not cursor.closed and cursor.has_records:
+            self.add(cursor)
             self.wake()
 
-    def add(self, one: P, *, first: bool = False) -> None:
+    def add(self, cursor: P, *, first: bool = False) -> None:
         """Queue a partition that is not closed, without calling ``wake``."""
-        one.queued = True
-        self.ready[one] = None
+        cursor.queued = True
+        self.ready[cursor] = None
         if first:
-            self.ready.move_to_end(one, last=False)
+            self.ready.move_to_end(cursor, last=False)
 
-    def remove(self, one: P) -> None:
+    def remove(self, cursor: P) -> None:
         """Stop pushing a partition."""
-        one.closed = True
-        one.loaded = None
-        self.ready.pop(one, None)
-        self._starved.pop(one, None)
+        cursor.closed = True
+        cursor.loaded = None
+        self.ready.pop(cursor, None)
+        self._starved.pop(cursor, None)
 
     def close(self) -> None:
         """Stop the timer."""
@@ -175,98 +175,101 @@ class PushQueue(Generic[P]):
         space = self._message_bytes
         # A small remainder stays empty, because filling it would cost a read and a turn.
         while self.ready and space > self._message_bytes // 8:
-            one, _ = self.ready.popitem(last=False)
-            one.queued = False
-            if one.loaded is None:
-                run = one.read_newest(min(space, self.turn_bytes_max, self.credit.bytes_left))
+            cursor, _ = self.ready.popitem(last=False)
+            cursor.queued = False
+            if cursor.loaded is None:
+                run = cursor.read_newest(min(space, self.turn_bytes_max, self.credit.bytes_left))
                 if run is not None:  # The run fits, and leaves the partition with nothing to push.
                     self.credit.bytes_left -= len(run.data)
                     space -= len(run.data) + _ENTRY_BYTES
-                    one.needed_bytes = 0
-                    yield one, run
+                    cursor.needed_bytes = 0
+                    yield cursor, run
                     continue
-            run = self._next_run(one, space)
+            run = self._next_run(cursor, space)
             if run is None or not run.data:
                 continue
             size = len(run.data)
             if space < size and space < self._message_bytes:
-                one.loaded = run
-                self.add(one, first=True)
+                cursor.loaded = run
+                self.add(cursor, first=True)
                 return
             if not self.credit.allows(size):
                 # Drop the run. With many partitions, keeping it would use too much memory.
-                one.needed_bytes = next(iterate_frames(run.data)).end
-                self.add(one)
+                cursor.needed_bytes = next(iterate_frames(run.data)).end
+                self.add(cursor)
                 continue
             self.credit.bytes_left -= size
             # Aborted batches are not sent, but reading them takes time.
             space -= max(size, run.stored_bytes) + _ENTRY_BYTES
-            one.trusted = True
-            yield one, run
-            if one.has_records:
-                self.add(one)
+            cursor.trusted = True
+            yield cursor, run
+            if cursor.has_records:
+                self.add(cursor)
 
-    def read_size(self, one: P, space: int) -> int:
+    def read_size(self, cursor: P, space: int) -> int:
         """Return how many bytes to read from a partition now, or 0 if it has to wait."""
-        if not self.credit.allows(max(1, one.needed_bytes)):
-            self._starve(one)
+        if not self.credit.allows(max(1, cursor.needed_bytes)):
+            self._starve(cursor)
             return 0
-        one.needed_bytes = 0
+        cursor.needed_bytes = 0
         size = max(1, min(space, self.turn_bytes_max, self.credit.bytes_left))
-        return size if one.trusted else min(size, VERIFIED_BYTES)
+        return size if cursor.trusted else min(size, VERIFIED_BYTES)
 
-    def hold(self, one: P, wait_s: float) -> None:
+    def hold(self, cursor: P, wait_s: float) -> None:
         """Delay a partition for ``wait_s``, or until the other waiting partitions are retried."""
-        self._starve(one)
+        self._starve(cursor)
         if self._timer is None:
             self._timer = self._context.call_later(wait_s, self._end_hold)
 
-    def _next_run(self, one: P, space: int) -> Run | None:
+    def _next_run(self, cursor: P, space: int) -> Run | None:
         """Return the partition's next batches, or None if it has none or has to wait."""
-        if one.loaded is not None:
-            loaded, one.loaded = one.loaded, None
+        if cursor.loaded is not None:
+            loaded, cursor.loaded = cursor.loaded, None
             return loaded
-        size = self.read_size(one, space) if one.has_records else 0
+        size = self.read_size(cursor, space) if cursor.has_records else 0
         if not size:
             return None
-        offset = one.read_offset
+        offset = cursor.read_offset
         try:
-            run = self._reader.read_now(one.replica, offset, one.read_at_once, offset, size)
+            run = self._reader.read_now(cursor.replica, offset, cursor.read_at_once, offset, size)
         except ServiceError as error:
-            one.lost(error)
+            cursor.lost(error)
             return None
         if run is None:
-            self._load(one, offset, size)
+            self._load(cursor, offset, size)
         return run
 
-    def _load(self, one: P, offset: int, size: int) -> None:
+    def _load(self, cursor: P, offset: int, size: int) -> None:
         """Read cold records, or records that are slow to convert, on the thread pool."""
         if self._pool_reads >= _POOL_READS_MAX:
-            self._starve(one)
+            self._starve(cursor)
             return
-        if self._throttled and (wait_s := self._reader.wait_s(one.replica, offset)):
-            self.hold(one, wait_s)
+        if self._throttled and (wait_s := self._reader.wait_s(cursor.replica, offset)):
+            self.hold(cursor, wait_s)
             return
         self._pool_reads += 1
-        one.queued = True
-        job, size_of = partial(one.read, offset, size), _stored_bytes if self._throttled else None
-        self._reader.submit(one.replica, offset, job, size_of, partial(self._loaded, one))
+        cursor.queued = True
+        job, size_of = (
+            partial(cursor.read, offset, size),
+            _stored_bytes if self._throttled else None,
+        )
+        self._reader.submit(cursor.replica, offset, job, size_of, partial(self._loaded, cursor))
 
-    def _loaded(self, one: P, read: PoolRead[Run]) -> None:
+    def _loaded(self, cursor: P, read: PoolRead[Run]) -> None:
         self._pool_reads -= 1
         self._feed()
-        if one.closed:
+        if cursor.closed:
             return
         try:
-            one.loaded = read.result()
+            cursor.loaded = read.result()
         except Exception as error:  # noqa: BLE001 - after a bug, the peer must not wait forever
-            one.lost(one.replica.read_error(error))
+            cursor.lost(cursor.replica.read_error(error))
         else:
-            self.add(one, first=True)
+            self.add(cursor, first=True)
 
-    def _starve(self, one: P) -> None:
-        one.queued = True
-        self._starved[one] = None
+    def _starve(self, cursor: P) -> None:
+        cursor.queued = True
+        self._starved[cursor] = None
 
     def _feed(self) -> None:
         self.ready.update(self._starved)

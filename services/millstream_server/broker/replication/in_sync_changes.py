@@ -60,10 +60,16 @@ def wanted_in_sync(
     target = partition.target
     enough = len(target.intersection(wanted)) >= partition.target_in_sync_min
     # Even if fewer target replicas would be enough, wait for all that are available.
-    enough = enough and all(one in wanted or one not in brokers.eligible for one in target)
+    enough = enough and all(
+        replica_id in wanted or replica_id not in brokers.eligible for replica_id in target
+    )
     if enough and partition.node_id in target < set(partition.replicas):
         # Complete the reassignment: remove the old replicas, except a possible former leader.
-        wanted = [one for one in wanted if one in target or not _heard(partition, one)]
+        wanted = [
+            replica_id
+            for replica_id in wanted
+            if replica_id in target or not _heard(partition, replica_id)
+        ]
     return tuple(wanted) if committed != frozenset(wanted) else None
 
 

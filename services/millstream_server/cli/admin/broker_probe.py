@@ -24,15 +24,15 @@ def probe_brokers(admin: "Admin", nodes: Iterable[Mapping[str, Any]]) -> Probe:
     The requests run concurrently, because one to a silent broker takes the whole timeout."""
     from millstream import MillstreamError, TimedOutError
 
-    running = (one for one in nodes if "broker" in one["roles"] and not one["fenced"])
+    running = (node for node in nodes if "broker" in node["roles"] and not node["fenced"])
     disk_problems, silent_ids = {}, set()
     pool = ThreadPoolExecutor(_THREADS_MAX)
     try:
         calls = {
             # No topic can have this name, so the response lists no partitions.
-            one["nodeId"]: pool.submit(admin.describe_log_dirs, [one["nodeId"]], topics=["/"])
-            for one in running
-            if one["port"]
+            node["nodeId"]: pool.submit(admin.describe_log_dirs, [node["nodeId"]], topics=["/"])
+            for node in running
+            if node["port"]
         }
         for node_id, call in calls.items():
             try:
@@ -42,10 +42,10 @@ def probe_brokers(admin: "Admin", nodes: Iterable[Mapping[str, Any]]) -> Probe:
                 if error.retriable or isinstance(error, TimedOutError):
                     silent_ids.add(node_id)
                 continue
-            for one in log_dirs:
-                if one.node_id != node_id:
+            for log_dir in log_dirs:
+                if log_dir.node_id != node_id:
                     silent_ids.add(node_id)
-                elif reason := one.refusal or one.offline_reason:
+                elif reason := log_dir.refusal or log_dir.offline_reason:
                     disk_problems[node_id] = reason
     finally:
         pool.shutdown(wait=False, cancel_futures=True)  # Ctrl-C must not wait for the requests.

@@ -37,4 +37,4 @@ def camel(name: str) -> str:
 def target_ids(partition: Mapping[str, Any]) -> tuple[int, ...]:
     """Return the replicas that a partition has once its reassignment, if any, is complete."""
     leaving = partition["removingReplicaIds"]
-    return tuple(one for one in partition["replicaIds"] if one not in leaving)
+    return tuple(replica_id for replica_id in partition["replicaIds"] if replica_id not in leaving)

@@ -111,14 +111,14 @@ def target_replicas(admin: "Admin") -> dict[PartitionId, tuple[int, ...]]:
     # Only this list has the order of a target. It is read first, so that a reassignment that
     # completes between the two calls is not missed.
     moving = {
-        (one.topic, one.partition): one.target_replica_ids
-        for one in admin.list_partition_reassignments().reassignments
+        (reassignment.topic, reassignment.partition): reassignment.target_replica_ids
+        for reassignment in admin.list_partition_reassignments().reassignments
     }
     return {
-        (topic["name"], one["partition"]): moving.get((topic["name"], one["partition"]))
-        or target_ids(one)
+        (topic["name"], partition["partition"]): moving.get((topic["name"], partition["partition"]))
+        or target_ids(partition)
         for topic in list_topics(admin, include_internal=True)
-        for one in topic["partitions"]
+        for partition in topic["partitions"]
     }
 
 

@@ -82,27 +82,27 @@ def assess(
     """
     nodes = [
         NodeFacts(
-            one["nodeId"],
-            one["roles"],
-            one["fenced"],
-            one["host"],
-            one["rack"],
-            one["decommissioning"],
+            node["nodeId"],
+            node["roles"],
+            node["fenced"],
+            node["host"],
+            node["rack"],
+            node["decommissioning"],
         )
-        for one in cluster["nodes"]
+        for node in cluster["nodes"]
     ]
     partitions = [
         PartitionFacts(
             topic["name"],
-            one["partition"],
-            one.get("leaderId") is not None,
-            len(one["replicaIds"]),
-            len(one["inSyncReplicaIds"]),
-            one["underMinInSyncReplicas"],
-            target_ids(one),
+            partition["partition"],
+            partition.get("leaderId") is not None,
+            len(partition["replicaIds"]),
+            len(partition["inSyncReplicaIds"]),
+            partition["underMinInSyncReplicas"],
+            target_ids(partition),
         )
         for topic in topics
-        for one in topic["partitions"]
+        for partition in topic["partitions"]
     ]
     quorum = quorum or {"nodes": []}
     facts = ClusterFacts(
@@ -110,8 +110,10 @@ def assess(
         partitions,
         has_controller=cluster.get("controllerId") is not None,
         quorum_has_leader=quorum.get("leaderId") is not None,
-        disconnected_voter_ids=[one["nodeId"] for one in quorum["nodes"] if not one["connected"]],
-        voter_ids=[one["nodeId"] for one in quorum["nodes"]],
+        disconnected_voter_ids=[
+            node["nodeId"] for node in quorum["nodes"] if not node["connected"]
+        ],
+        voter_ids=[node["nodeId"] for node in quorum["nodes"]],
         disk_problems=disk_problems or {},
         silent_broker_ids=silent_broker_ids,
     )
@@ -120,8 +122,8 @@ def assess(
         "coordinators": sum("coordinator" in node.roles and not node.fenced for node in nodes),
         "topics": len(topics),
         "partitions": len(partitions),
-        "leaderless_partitions": sum(not one.has_leader for one in partitions),
-        "under_replicated_partitions": sum(one.under_replicated for one in partitions),
+        "leaderless_partitions": sum(not partition.has_leader for partition in partitions),
+        "under_replicated_partitions": sum(partition.under_replicated for partition in partitions),
     }
     return Assessment(tuple(find_problems(facts)), figures)
 

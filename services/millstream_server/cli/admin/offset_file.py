@@ -257,8 +257,8 @@ def _header(where: str, line: str) -> _Columns | None:
 def _delimiter(line: str) -> str:
     """Return the delimiter that occurs at least twice in a line, or an empty string."""
     # A tab at the end of the line counts only if the line also has one between its cells.
-    inner = (one for one in _DELIMITERS if one in line.strip())
-    return next((one for one in inner if line.lstrip().count(one) >= 2), "")
+    inner = (delimiter for delimiter in _DELIMITERS if delimiter in line.strip())
+    return next((delimiter for delimiter in inner if line.lstrip().count(delimiter) >= 2), "")
 
 
 def _cells(line: str, keep: int = 0) -> list[str]:

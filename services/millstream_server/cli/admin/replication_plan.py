@@ -90,9 +90,16 @@ def plan_replication(
     blocked = {place: ids for place, ids in raised.items() if unavailable.keys() & ids}
     before = {place: len(partitions[place]) for place in raised}
     running = {}
-    for one in reassignments:
-        place, target = (one["topic"], one["partition"]), tuple(one["targetReplicaIds"])
-        before[place] = len(target) - len(one["addingReplicaIds"]) + len(one["removingReplicaIds"])
+    for reassignment in reassignments:
+        place, target = (
+            (reassignment["topic"], reassignment["partition"]),
+            tuple(reassignment["targetReplicaIds"]),
+        )
+        before[place] = (
+            len(target)
+            - len(reassignment["addingReplicaIds"])
+            + len(reassignment["removingReplicaIds"])
+        )
         if before[place] < factor <= len(target):
             running[place] = target
     return ReplicationPlan(
@@ -124,6 +131,8 @@ def obstacles(targets: Iterable[Sequence[int]], unavailable: Mapping[int, str]) 
     """Return a clause such as ``broker 3 is down`` for the unavailable brokers in these replica
     lists. It is empty if there are none."""
     by_state: dict[str, list[int]] = {}
-    for node_id in sorted(unavailable.keys() & {one for ids in targets for one in ids}):
+    for node_id in sorted(
+        unavailable.keys() & {replica_id for ids in targets for replica_id in ids}
+    ):
         by_state.setdefault(unavailable[node_id], []).append(node_id)
     return " and ".join(f"{nodes_are(ids, 'broker')} {state}" for state, ids in by_state.items())

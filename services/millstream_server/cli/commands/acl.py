@@ -43,7 +43,9 @@ _FILTERS_PER_REQUEST = 1000
 
 
 def _complete_operation(incomplete: str) -> list[str]:
-    return [name for one in OPERATIONS if (name := spelled([one])).startswith(incomplete)]
+    return [
+        name for operations in OPERATIONS if (name := spelled([operations])).startswith(incomplete)
+    ]
 
 
 _USER_ARGUMENT = typer.Argument(
@@ -279,7 +281,12 @@ def check(
     principal = parse_principal(user)
     resources = parse_resources(topics, groups, transactional_ids, cluster)
     name, *others = _applicable([operation], resources)
-    if others or name == "ALL" or principal == EVERYONE or any(one.is_pattern for one in resources):
+    if (
+        others
+        or name == "ALL"
+        or principal == EVERYONE
+        or any(resource.is_pattern for resource in resources)
+    ):
         raise UsageError(
             "check one operation of one user on named resources; `millstream acl list` accepts "
             "patterns"
@@ -287,13 +294,13 @@ def check(
     output = invocation.output
     with invocation.admin() as admin:
         decisions = [
-            admin.check_access(principal, name, one.type, one.name, host=host or "")
-            for one in resources
+            admin.check_access(principal, name, resource.type, resource.name, host=host or "")
+            for resource in resources
         ]
         by_host = [
             acl
-            for one in (() if host else (principal, EVERYONE))
-            for acl in admin.list_acls(AclFilter(one))
+            for name in (() if host else (principal, EVERYONE))
+            for acl in admin.list_acls(AclFilter(name))
             if acl.host != "*" and any(map(resource_of(acl).overlaps, resources))
         ]
     pairs = list(zip(resources, decisions, strict=True))

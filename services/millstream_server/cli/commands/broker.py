@@ -41,7 +41,7 @@ def list_brokers(invocation: Invocation) -> None:
     """List the brokers with their leader and replica counts."""
     with invocation.admin() as admin:
         brokers = gateway.describe_brokers(admin)
-    invocation.output.show(brokers, Table(_BROKER_COLUMNS, [_row(one) for one in brokers]))
+    invocation.output.show(brokers, Table(_BROKER_COLUMNS, [_row(broker) for broker in brokers]))
 
 
 def describe(invocation: Invocation, node_id: _ID) -> None:

@@ -213,7 +213,7 @@ def _time_ms(text: str) -> int | None:
 
 def _expression(topics: list[str]) -> str:
     """Return one regular expression for all glob patterns among the topics. Raises ValueError."""
-    return "|".join(regular_expression(one) for one in topics if is_pattern(one))
+    return "|".join(regular_expression(topic) for topic in topics if is_pattern(topic))
 
 
 class _Newest:
@@ -279,13 +279,15 @@ def _read_newest(
         bounds = _readable_bounds(invocation, admin, partition_ids)
     kept, distance = _Newest(writer, count), count
     while partition_ids:
-        starts = {one: max(begin, end - distance) for one, (begin, end) in bounds.items()}
+        starts = {
+            partition: max(begin, end - distance) for partition, (begin, end) in bounds.items()
+        }
         kept.forget(starts)
         _read_from(invocation, partition_ids, starts, _ends(bounds), 0, True, kept)
         bounds = {
-            one: (begin, end)
-            for one, (begin, end) in bounds.items()
-            if starts[one] > begin and not kept.has_enough(one)
+            partition: (begin, end)
+            for partition, (begin, end) in bounds.items()
+            if starts[partition] > begin and not kept.has_enough(partition)
         }
         partition_ids, distance = list(bounds), distance * _WIDENING
     writer.write(kept.batches())
@@ -346,7 +348,11 @@ def _readable_bounds(
         return bounds
     # In this order, records that arrive between the two lookups do not count as held back.
     stable = gateway.log_bounds(admin, partition_ids, COMMITTED)
-    held = [one for one, (_, end) in stable.items() if one in bounds and end < bounds[one][1]]
+    held = [
+        partition
+        for partition, (_, end) in stable.items()
+        if partition in bounds and end < bounds[partition][1]
+    ]
     if held:
         (topic, partition), others = held[0], len(held) - 1
         more = f", and in {others} other partition{'s' * (others != 1)}" if others else ""
@@ -451,7 +457,7 @@ def _read_as_member(
             # Joining would rebalance the group and take partitions from its members.
             consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
         else:
-            names = [one for one in topics if not is_pattern(one)]
+            names = [topic for topic in topics if not is_pattern(topic)]
             consumer.subscribe(names, pattern=expression or None)
         _read_all(consumer, progress, number, writer, commits=True, shared=True)
 
@@ -490,7 +496,9 @@ def _read_all(
             if number and not left:
                 return
             arrived_s = monotonic()
-            progress.moved_to({(one.topic, one.partition): one.offsets[-1] + 1 for one in batches})
+            progress.moved_to(
+                {(batch.topic, batch.partition): batch.offsets[-1] + 1 for batch in batches}
+            )
         if not batches or monotonic() - checked_s > _POSITION_CHECK_S:
             # Positions also advance over markers, aborted records and removed records.
             progress.moved_to(_positions(consumer, progress.unfinished))

@@ -167,9 +167,14 @@ def _exclude_markers(admin: Any, name: str, rows: list[dict[str, Any]]) -> None:
     except UnsupportedError:  # Nodes of 0.2.0 have neither the call nor transactions.
         return
     measured = {
-        (one.topic, one.partition, one.committed_offset, one.end_offset): one.lag_records
+        (
+            partition.topic,
+            partition.partition,
+            partition.committed_offset,
+            partition.end_offset,
+        ): partition.lag_records
         for group in report.groups
-        for one in group.partitions
+        for partition in group.partitions
     }
     for row in rows:
         offsets = (row["topic"], row["partition"], row["committedOffset"], row["highWatermark"])

@@ -84,11 +84,13 @@ def _with_broker_findings(assessment: Assessment, admin: "Admin") -> Assessment:
     from millstream import MillstreamError
 
     try:
-        reported = {one.text: one.node_ids for one in admin.describe_health().findings}
+        reported = {finding.text: finding.node_ids for finding in admin.describe_health().findings}
     except MillstreamError:  # Brokers of 0.2.0 have neither the call nor named listeners.
         return assessment
     findings = [
-        one for one in assessment.findings if SHARE_A_HOST not in one.text or one.text in reported
+        finding
+        for finding in assessment.findings
+        if SHARE_A_HOST not in finding.text or finding.text in reported
     ]
     findings += (
         Finding(Severity.WARNING, text, node_ids, advisory=True)

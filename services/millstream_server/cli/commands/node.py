@@ -127,7 +127,7 @@ def serve(
         "plaintext.allow": plaintext or None,
     }
     loaded = load_node_config(config, os.environ, _given(flags, settings))
-    if any(one.authentication_mode == "off" for one in loaded.config.all_listeners):
+    if any(listener.authentication_mode == "off" for listener in loaded.config.all_listeners):
         SecuredFolder(Path(loaded.config.data_dir)).check_not_secured(
             "start it with that command or with authentication.mode"
         )

@@ -133,7 +133,7 @@ def _parsed(node: str) -> tuple[int, str]:
 
 def _check_member(admin: "Admin", node_id: int) -> None:
     quorum = admin.describe_quorum()
-    members = sorted(one.node_id for one in (*quorum.nodes, *quorum.learners))
+    members = sorted(node.node_id for node in (*quorum.nodes, *quorum.learners))
     if node_id not in members:
         raise CommandError(
             f"node {node_id} is not a member of the quorum; the members are {_listed(members)}"
@@ -141,7 +141,7 @@ def _check_member(admin: "Admin", node_id: int) -> None:
 
 
 def _report(invocation: Invocation, admin: "Admin", result: str) -> None:
-    voters = [one.node_id for one in admin.describe_quorum().nodes]
+    voters = [node.node_id for node in admin.describe_quorum().nodes]
     invocation.output.note(f"{result}; the voters are {_listed(voters)}")
     if len(voters) == 2:
         invocation.output.note("A quorum of two stops if either voter fails: add a third.")

@@ -118,7 +118,7 @@ def unset(
     entity = _entity(user, default_user, client_id, default_client_id)
     if bool(quotas) == everything:
         raise UsageError("either name the quotas to remove, or pass --all")
-    keys = [parse_key(one) for one in quotas or ()]
+    keys = [parse_key(key) for key in quotas or ()]
     with invocation.admin() as admin:
         existing = admin.list_quotas().get(entity, {})
         missing = [key for key in keys if key not in existing]

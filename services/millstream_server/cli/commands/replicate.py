@@ -47,7 +47,7 @@ class _Brokers:
     def refresh(self) -> None:
         """Fetch the brokers, and find out which are unavailable."""
         self.all = gateway.describe_brokers(self._admin)
-        asked = [one for one in self.all if one["nodeId"] not in self._skipped]
+        asked = [node for node in self.all if node["nodeId"] not in self._skipped]
         probe = probe_brokers(self._admin, asked)
         if probe.silent_ids:  # They may have been fenced meanwhile.
             self.all = gateway.describe_brokers(self._admin)
@@ -57,9 +57,9 @@ class _Brokers:
     @property
     def unreachable_ids(self) -> list[int]:
         """The brokers that the controller would elect, although this client cannot reach them."""
-        running = (one for one in self.all if not one["fenced"] and not one["shuttingDown"])
+        running = (node for node in self.all if not node["fenced"] and not node["shuttingDown"])
         return [
-            one["nodeId"] for one in running if one["nodeId"] in self._silent or not one["port"]
+            node["nodeId"] for node in running if node["nodeId"] in self._silent or not node["port"]
         ]
 
 
@@ -113,7 +113,7 @@ def replicate(
             "the throttle stays set; `millstream partition reassign --throttle 0` removes it"
         )
     if lost := [
-        one["nodeId"] for one in brokers.all if one["fenced"] and not one["decommissioning"]
+        node["nodeId"] for node in brokers.all if node["fenced"] and not node["decommissioning"]
     ]:
         output.note(
             f"{nodes_are(lost, 'broker')} down; if a machine is gone for good, `millstream broker "
@@ -211,9 +211,9 @@ def _start_batch(
 def _moving(admin: Any, wanted: set[PartitionId]) -> dict[PartitionId, list[int]]:
     """Return the targets of those partitions in ``wanted`` that are being reassigned."""
     return {
-        (one["topic"], one["partition"]): one["targetReplicaIds"]
-        for one in gateway.reassignments(admin, ())["reassignments"]
-        if (one["topic"], one["partition"]) in wanted
+        (reassignment["topic"], reassignment["partition"]): reassignment["targetReplicaIds"]
+        for reassignment in gateway.reassignments(admin, ())["reassignments"]
+        if (reassignment["topic"], reassignment["partition"]) in wanted
     }
 
 

@@ -81,7 +81,7 @@ def init(
     """
     if not nodes and not clients:
         nodes, clients = [_DEFAULT_NODE], [_DEFAULT_CLIENT]
-    node_by_stem = {f"node-{one.node_id}": one for one in map(holders.parse_node, nodes or ())}
+    node_by_stem = {f"node-{node.node_id}": node for node in map(holders.parse_node, nodes or ())}
     if len(node_by_stem) < len(nodes or ()):
         raise UsageError("a node ID appears twice: separate the hosts of one node with commas")
     user_by_stem = {f"client-{name}": name for name in clients or ()}
@@ -163,8 +163,8 @@ def _listening_host(hosts: Sequence[str]) -> str:
 
 def _bootstrap_servers(folder: Path) -> str:
     """Return the addresses of all nodes in the folder, including those of earlier runs."""
-    nodes = (read_properties_file(str(one)) for one in sorted(folder.glob("node-*.properties")))
+    nodes = (read_properties_file(str(path)) for path in sorted(folder.glob("node-*.properties")))
     # An operator may have added named listeners to a file, after the entry of the first listener.
-    firsts = (one.get("advertised.listeners", "").partition(",")[0] for one in nodes)
+    firsts = (node.get("advertised.listeners", "").partition(",")[0] for node in nodes)
     addresses = dict.fromkeys(first.strip().rpartition("://")[2] for first in firsts if first)
     return ",".join(addresses) or DEFAULT_BOOTSTRAP

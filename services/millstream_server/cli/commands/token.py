@@ -130,7 +130,7 @@ def revoke(
     if not _ID.fullmatch(token_id):  # It may be a mistyped secret, so the error omits it.
         raise UsageError(f"the ID of a token has 16 hexadecimal digits; {advice}")
     with invocation.admin() as admin:
-        users = {one.token_id: one.user for one in admin.list_tokens()}
+        users = {listed.token_id: listed.user for listed in admin.list_tokens()}
         if token_id not in users:
             raise CommandError(f"there is no token {token_id}; {advice}")
         named = f"token {token_id} of {users[token_id]}"

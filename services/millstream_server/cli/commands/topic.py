@@ -147,7 +147,9 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
                 partition["logStartOffset"], partition["highWatermark"] = bounds
     tables = [
         Table(
-            _PARTITION_COLUMNS, [_partition_row(one) for one in topic["partitions"]], _title(topic)
+            _PARTITION_COLUMNS,
+            [_partition_row(partition) for partition in topic["partitions"]],
+            _title(topic),
         )
         for topic in found
     ]

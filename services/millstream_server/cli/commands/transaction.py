@@ -148,9 +148,17 @@ def list_transactions(
             () if every_id else states or _UNFINISHED, min_duration_ms=min_duration_ms
         )
     if topics:
-        found = [one for one in found if any(each.topic in names for each in one.partitions)]
+        found = [
+            transaction
+            for transaction in found
+            if any(each.topic in names for each in transaction.partitions)
+        ]
     if groups:
-        found = [one for one in found if not set(groups).isdisjoint(one.group_ids)]
+        found = [
+            transaction
+            for transaction in found
+            if not set(groups).isdisjoint(transaction.group_ids)
+        ]
     if every_id or states:
         empty = "No transactional IDs." if every_id else "No transactional ID matches."
     elif groups or older_than:
@@ -160,7 +168,7 @@ def list_transactions(
             f"No unfinished transaction{' matches' if topics else 's'}. If consumers stop although "
             "a topic grows, run `millstream transaction list --hanging`."
         )
-    rows = [_row(one) for one in found]
+    rows = [_row(transaction) for transaction in found]
     invocation.output.show(document(found), Table(_COLUMNS, rows, empty=empty))
 
 
@@ -178,7 +186,7 @@ def _list_hanging(invocation: Invocation, topics: Sequence[str]) -> None:
     found = _find_hanging(invocation, topics)
     invocation.output.show(document(found), _hanging_table(found))
     if found and invocation.output.for_people:
-        options = "".join(f" --topic {shlex.quote(one)}" for one in topics)
+        options = "".join(f" --topic {shlex.quote(topic)}" for topic in topics)
         invocation.output.note(
             f"`millstream transaction abort --hanging{options}` aborts "
             f"{'it' if len(found) == 1 else 'them'}"
@@ -202,7 +210,9 @@ def describe(
 ) -> None:
     """Show the current or last transaction of transactional IDs, with its partitions and groups."""
     with invocation.admin() as admin:
-        found = [admin.describe_transaction(one) for one in transactional_ids]
+        found = [
+            admin.describe_transaction(transactional_id) for transactional_id in transactional_ids
+        ]
     invocation.output.show(document(found), *map(_description, found))
 
 
@@ -303,9 +313,10 @@ def _abort_hanging(
 
     output = invocation.output
     found = [
-        one
-        for one in _find_hanging(invocation, topics)
-        if partition in (None, one.partition) and start_offset in (None, one.start_offset)
+        transaction
+        for transaction in _find_hanging(invocation, topics)
+        if partition in (None, transaction.partition)
+        and start_offset in (None, transaction.start_offset)
     ]
     if not found:
         raise CommandError(
@@ -323,8 +334,10 @@ def _abort_hanging(
     aborted: list[HangingTransaction] = []
     with invocation.admin() as admin:
         try:
-            for one in found:
-                done = admin.abort_hanging_transaction(one.topic, one.partition, one.start_offset)
+            for transaction in found:
+                done = admin.abort_hanging_transaction(
+                    transaction.topic, transaction.partition, transaction.start_offset
+                )
                 aborted.append(done)
         except MillstreamError:
             if aborted:
@@ -343,7 +356,7 @@ def _row(found: "TransactionInfo") -> dict[str, Any]:
         **document(found),
         "age": _age(found.start_timestamp_ms),
         "timeout": format_duration(found.timeout_ms),
-        "topics": sorted({one.topic for one in found.partitions}),
+        "topics": sorted({partition.topic for partition in found.partitions}),
         "changed": time_text(found.update_timestamp_ms),
     }
 
@@ -367,11 +380,11 @@ def _description(found: "TransactionInfo") -> Table:
 def _hanging_table(found: Sequence["HangingTransaction"]) -> Table:
     rows = [
         {
-            **document(one),
-            "age": _age(one.start_timestamp_ms),
-            "began": time_text(one.start_timestamp_ms),
+            **document(transaction),
+            "age": _age(transaction.start_timestamp_ms),
+            "began": time_text(transaction.start_timestamp_ms),
         }
-        for one in found
+        for transaction in found
     ]
     return Table(_HANGING_COLUMNS, rows, empty="No hanging transactions.")
 

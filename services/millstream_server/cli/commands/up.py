@@ -194,10 +194,12 @@ def _up_embedded(
         flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
         loaded = load_node_config(config_path, os.environ, flags)
     node = loaded.config
-    kafka_ports = [one.kafka for one in node.all_listeners if one.kafka]
+    kafka_ports = [listener.kafka for listener in node.all_listeners if listener.kafka]
     kafka_address = kafka_ports[0].address if kafka_ports else ""
     address = node.node_address
-    others = [(one.name, port) for one in node.all_listeners[1:] for port in one.ports]
+    others = [
+        (listener.name, port) for listener in node.all_listeners[1:] for port in listener.ports
+    ]
     for name, other in others:
         protocol = "Kafka" if other in kafka_ports else "gRPC"
         invocation.output.note(f"{protocol} clients of the listener {name} use {other.address}")

@@ -408,7 +408,9 @@ def properties_of(common: Mapping[str, Any], environment: Mapping[str, str]) -> 
     assigned = parse_assignments(common.get("properties") or (), "-X")
     properties = credentials.override(properties, assigned)
     flags = {"token.file": common.get("token_file"), "username": common.get("login_user")}
-    properties = credentials.override(properties, {key: one for key, one in flags.items() if one})
+    properties = credentials.override(
+        properties, {key: value for key, value in flags.items() if value}
+    )
     if common.get("bootstrap_servers"):
         properties[BOOTSTRAP] = ",".join(common["bootstrap_servers"])
     return properties

@@ -22,7 +22,9 @@ def complete_group(ctx: typer.Context, incomplete: str) -> list[str]:
 def complete_transactional_id(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the transactional IDs that start with ``incomplete``."""
     return _names(
-        ctx, incomplete, lambda admin: [one.transactional_id for one in admin.list_transactions()]
+        ctx,
+        incomplete,
+        lambda admin: [transaction.transactional_id for transaction in admin.list_transactions()],
     )
 
 

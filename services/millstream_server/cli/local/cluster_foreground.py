@@ -44,7 +44,7 @@ def run_cluster(
         secured=secured,
         has_console=bool(cluster.plan.with_role("broker")[0].config.get("console.enable")),
         targets=[
-            ScrapeTarget(one.admin_address, one.label, one.role) for one in cluster.plan.nodes
+            ScrapeTarget(node.admin_address, node.label, node.role) for node in cluster.plan.nodes
         ],
         cluster=cluster,
     )

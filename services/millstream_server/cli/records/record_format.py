@@ -104,7 +104,7 @@ class JsonFormat:
     def _headers(self, column: Sequence[Headers]) -> Part:
         if not any(column):
             return b""
-        return b"%b", _each_distinct(lambda one: self._fields(_json_headers(one)), column)
+        return b"%b", _each_distinct(lambda headers: self._fields(_json_headers(headers)), column)
 
     def _fields(self, fields: dict[str, object]) -> bytes:
         """Encode fields with a leading comma and no braces, to insert them into an object."""
@@ -128,7 +128,9 @@ def _combine(parts: Iterable[Part], count: int, null: bytes = b"") -> bytes:
     try:
         return _fill(template, columns, end)
     except TypeError:  # Searching every column for None beforehand would slow the usual case.
-        return _fill(template, [[null if x is None else x for x in one] for one in columns], end)
+        return _fill(
+            template, [[null if x is None else x for x in column] for column in columns], end
+        )
 
 
 def _fill(template: bytes, columns: Sequence[Sequence[Any]], end: bytes) -> bytes:

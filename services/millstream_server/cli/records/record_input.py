@@ -68,7 +68,7 @@ class JsonReader:
                 )
             found = _from_kcat(found)
         headers = found.get("headers") or []
-        if not isinstance(headers, list) or not all(isinstance(one, dict) for one in headers):
+        if not isinstance(headers, list) or not all(isinstance(header, dict) for header in headers):
             raise ValueError("headers is not a list of objects")
         partition, timestamp_ms = _integer("partition", found), _integer("timestampMs", found)
         if partition is not None and partition < 0:
@@ -78,7 +78,8 @@ class JsonReader:
         record: dict[str, Any] = {
             "key": _json_bytes("key", found),
             "value": _json_bytes("value", found),
-            "headers": [(_text("name", one), _json_bytes("value", one)) for one in headers] or None,
+            "headers": [(_text("name", header), _json_bytes("value", header)) for header in headers]
+            or None,
             "partition": partition,
             "timestamp_ms": timestamp_ms,
         }

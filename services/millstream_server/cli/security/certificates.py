@@ -81,7 +81,7 @@ class DevelopmentCa:
 
     def issue_node(self, stem: str, node: NodeName, hosts: Sequence[str], lifetime_ms: int) -> int:
         """Write a node's ``STEM.pem`` and ``STEM.key``, and return the expiry in milliseconds."""
-        names = [_alternative_name(one) for one in dict.fromkeys([str(node), *hosts])]
+        names = [_alternative_name(host) for host in dict.fromkeys([str(node), *hosts])]
         return self._issue(stem, f"node-{node.node_id}", names, lifetime_ms)
 
     def issue_client(self, stem: str, user: str, lifetime_ms: int) -> int:
@@ -145,7 +145,9 @@ def _alternative_name(host: str) -> x509.GeneralName:
 
 
 def _attribute(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> str:
-    return "".join(str(one.value) for one in certificate.subject.get_attributes_for_oid(oid))
+    return "".join(
+        str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid)
+    )
 
 
 def _write(

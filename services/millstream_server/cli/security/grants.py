@@ -92,15 +92,22 @@ class Grant:
 
         self._user = user
         self._principal = USER_PREFIX + user
-        pairs = [("READ", one) for one in parse_resources(read, groups, None, cluster=False)]
+        pairs = [
+            ("READ", resource) for resource in parse_resources(read, groups, None, cluster=False)
+        ]
         for text in write or ():
-            pairs += ((one, parse_resource("TOPIC", text)) for one in ("WRITE", "CREATE"))
+            pairs += (
+                (operation, parse_resource("TOPIC", text)) for operation in ("WRITE", "CREATE")
+            )
         pairs += (
-            ("WRITE", parse_resource("TRANSACTIONAL_ID", one)) for one in transactional_ids or ()
+            ("WRITE", parse_resource("TRANSACTIONAL_ID", transactional_id))
+            for transactional_id in transactional_ids or ()
         )
         if is_admin:
-            pairs += (("ALL", one) for one in parse_resources(["*"], ["*"], ["*"], cluster=True))
-        self._acls = [Acl(self._principal, name, *one) for name, one in dict.fromkeys(pairs)]
+            pairs += (
+                ("ALL", resource) for resource in parse_resources(["*"], ["*"], ["*"], cluster=True)
+            )
+        self._acls = [Acl(self._principal, name, *pair) for name, pair in dict.fromkeys(pairs)]
         #: The ACLs that ``apply`` added, or would add in a dry run.
         self.added: list[Acl] = []
 
@@ -132,8 +139,8 @@ class Grant:
 
     def _other_credentials(self, invocation: Invocation, admin: "Admin") -> int:
         """Count the user's password and tokens, except for the one that was just created."""
-        owners = [one.name for one in admin.list_users()]
-        owners += (one.user for one in admin.list_tokens())
+        owners = [user.name for user in admin.list_users()]
+        owners += (token.user for token in admin.list_tokens())
         return max(0, owners.count(self._user) - (not invocation.dry_run))
 
     def _warn(self, invocation: Invocation, admin: "Admin", further: Sequence["Acl"]) -> None:

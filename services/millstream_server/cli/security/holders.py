@@ -34,7 +34,7 @@ def parse_node(text: str) -> NodeHolder:
     match = _NODE.fullmatch(text)
     if match is None or int(match[1]) > _NODE_ID_MAX:
         raise UsageError(f"--node {text}: write it as ID=HOST, such as 1=broker-1.example.org")
-    first, *others = (one.strip().lower() for one in match[2].split(","))
+    first, *others = (host.strip().lower() for host in match[2].split(","))
     port = _DEFAULT_PORT
     if ":" in first and not _is_address(first):
         try:

@@ -101,9 +101,12 @@ def parse_resources(
 ) -> list[Resource]:
     """Parse the values of --topic, --group, --transactional-id and --cluster. Raises UsageError."""
     return [
-        *(parse_resource("TOPIC", one) for one in topics or ()),
-        *(parse_resource("GROUP", one) for one in groups or ()),
-        *(parse_resource("TRANSACTIONAL_ID", one) for one in transactional_ids or ()),
+        *(parse_resource("TOPIC", topic) for topic in topics or ()),
+        *(parse_resource("GROUP", group) for group in groups or ()),
+        *(
+            parse_resource("TRANSACTIONAL_ID", transactional_id)
+            for transactional_id in transactional_ids or ()
+        ),
         *([CLUSTER] if cluster else []),
     ]
 
@@ -120,7 +123,7 @@ def parse_principal(user: str) -> str:
 
 def parse_operations(texts: Iterable[str]) -> list[str]:
     """Return Kafka's names of operations such as ``describe-configs``. Raises UsageError."""
-    found = [one.upper().replace("-", "_") for text in texts for one in text.split(",")]
+    found = [name.upper().replace("-", "_") for text in texts for name in text.split(",")]
     for operation in found:
         if operation not in OPERATIONS:
             near = get_close_matches(operation, OPERATIONS, n=1)
@@ -145,4 +148,4 @@ def _noun(kind: str) -> str:
 
 def spelled(operations: Iterable[str]) -> str:
     """List operations as they are typed."""
-    return ", ".join(one.lower().replace("_", "-") for one in operations)
+    return ", ".join(operation.lower().replace("_", "-") for operation in operations)

@@ -55,7 +55,9 @@ def warn_if_unknown(output: Output, admin: "Admin", name: str) -> None:
     if name in (ADMIN_NAME, ANONYMOUS_NAME, WILDCARD):
         return
     try:
-        known = {one.name for one in admin.list_users()} | {one.user for one in admin.list_tokens()}
+        known = {user.name for user in admin.list_users()} | {
+            token.user for token in admin.list_tokens()
+        }
     except MillstreamError as error:  # Changing quotas does not imply the permission to list users.
         output.note(f"warning: cannot check that the user {name!r} exists: {error.message}")
         return

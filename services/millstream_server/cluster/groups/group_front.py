@@ -359,7 +359,7 @@ def _unary(
 
 
 def _topics_of(entries: Iterable[Any], operation: Operation | None = None) -> list[Resource]:
-    return topics((one.topic_id or one.topic for one in entries), operation)
+    return topics((entry.topic_id or entry.topic for entry in entries), operation)
 
 
 def _session_resources(request: pb.SessionRequest) -> list[Resource]:
@@ -398,17 +398,17 @@ def _reset_offsets(request: pb.ResetOffsetsRequest, names: Names) -> dict[str, A
             value = getattr(request.to, kind, True)
             for topic in request.topics or ("all committed offsets",):
                 yield f"{topic} to {kind if value is True else f'{kind} {value}'}"
-        for one in request.offsets:
-            yield f"{one.topic or names(one.topic_id)}-{one.partition} to {one.offset}"
+        for offset in request.offsets:
+            yield f"{offset.topic or names(offset.topic_id)}-{offset.partition} to {offset.offset}"
 
     return {"partitions": listed(resets())}
 
 
 def _deleted_offsets(request: pb.DeleteOffsetsRequest, names: Names) -> dict[str, Any]:
     partitions = (
-        f"{one.topic or names(one.topic_id)}-{number}"
-        for one in request.partitions
-        for number in one.partitions
+        f"{partition.topic or names(partition.topic_id)}-{number}"
+        for partition in request.partitions
+        for number in partition.partitions
     )
     return {"partitions": listed(partitions)}
 

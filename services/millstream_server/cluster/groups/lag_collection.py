@@ -28,14 +28,18 @@ async def collect_lag(
     owners = [image.nodes[owner_id] for owner_id in requests if owner_id is not None]
     responses, failures = await ask_each(owners, lambda node: ask(node, requests[node.node_id]))
     # A shard that moves meanwhile may be described by two coordinators.
-    groups = {group.group_id: group for one in responses.values() for group in one.groups}
+    groups = {group.group_id: group for response in responses.values() for group in response.groups}
     sentences = [f"coordinator {node_id} {failures[node_id]}" for node_id in sorted(failures)]
-    sentences += (sentence for _, one in sorted(responses.items()) for sentence in one.failures)
+    sentences += (
+        sentence for _, response in sorted(responses.items()) for sentence in response.failures
+    )
     if None in requests:
         sentences.append("some groups currently have no coordinator")
     return pb.DescribeLagResponse(
         groups=[groups[group_id] for group_id in sorted(groups)],
-        history_interval_ms=max((one.history_interval_ms for one in responses.values()), default=0),
+        history_interval_ms=max(
+            (response.history_interval_ms for response in responses.values()), default=0
+        ),
         failures=sentences,
     )
 

@@ -64,7 +64,7 @@ class ClusterWatch:
             nodes=node_messages(image, self._voters.items(), self._listener),
             topics=[
                 topic_message(topic, self._access, with_isr=False)
-                for topic in sorted(topics, key=lambda one: one.name)
+                for topic in sorted(topics, key=lambda topic: topic.name)
             ],
             missing_topics=sorted(self._names - {topic.name for topic in topics}),
         )

@@ -53,7 +53,7 @@ class History(Struct, frozen=True):
 
     def encode(self) -> bytes:
         """The token for a client."""
-        registrations = (_REGISTRATION.pack(*one) for one in self.registrations)
+        registrations = (_REGISTRATION.pack(*registration) for registration in self.registrations)
         return _VERSION.pack(self.version) + b"".join(registrations)
 
     def diverges_from(self, image: Image) -> bool:

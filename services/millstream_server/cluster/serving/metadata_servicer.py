@@ -369,9 +369,9 @@ def _confirmed(request: public.ConfirmRetentionRequest, names: Names) -> dict[st
 def _elected(request: public.ElectLeadersRequest, names: Names) -> dict[str, Any]:
     kind = public.ElectionKind.Name(request.kind) if request.kind < 3 else "unknown"
     partitions = [
-        f"{names(one.topic_id)}-{one.partition}"
-        + (f" by replica {one.replica_id}" if one.HasField("replica_id") else "")
-        for one in request.partitions
+        f"{names(requested.topic_id)}-{requested.partition}"
+        + (f" by replica {requested.replica_id}" if requested.HasField("replica_id") else "")
+        for requested in request.partitions
     ]
     return {
         "kind": kind.removeprefix("ELECTION_KIND_").lower(),
@@ -381,12 +381,12 @@ def _elected(request: public.ElectLeadersRequest, names: Names) -> dict[str, Any
 
 def _reassigned(request: public.AlterPartitionReassignmentsRequest, names: Names) -> dict[str, Any]:
     def changes() -> Iterator[str]:
-        for one in request.partitions:
-            partition = f"{names(one.topic_id)}-{one.partition}"
-            if one.replica_ids:
-                yield f"{partition} to {','.join(map(str, one.replica_ids))}"
-            elif one.replication_factor:
-                yield f"{partition} to {one.replication_factor} replicas"
+        for requested in request.partitions:
+            partition = f"{names(requested.topic_id)}-{requested.partition}"
+            if requested.replica_ids:
+                yield f"{partition} to {','.join(map(str, requested.replica_ids))}"
+            elif requested.replication_factor:
+                yield f"{partition} to {requested.replication_factor} replicas"
             else:
                 yield f"{partition} cancelled"
 

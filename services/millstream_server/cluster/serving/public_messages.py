@@ -97,7 +97,9 @@ def topic_message(
     message = public.Topic(
         name=topic.name,
         topic_id=topic.topic_id,
-        partitions=[partition_message(one, with_isr=with_isr) for one in topic.partitions],
+        partitions=[
+            partition_message(partition, with_isr=with_isr) for partition in topic.partitions
+        ],
         internal=topic.internal,
         configs=as_set(topic.configs),
         key_partitioner=public.KEY_PARTITIONER_CRC32,

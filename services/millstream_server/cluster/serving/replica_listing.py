@@ -52,10 +52,10 @@ def reassignments(
         for partition in topic.partitions
         if partition.reassignment is not None and access.permits(TOPIC, topic.name)
     ]
-    moving.sort(key=lambda one: one[:2])
+    moving.sort(key=lambda entry: entry[:2])
     number, _, name = request.page_token.partition(":")
     after = (name, int(number)) if number.isdecimal() else ("", -1)
-    rest = [one for one in moving if one[:2] > after]
+    rest = [entry for entry in moving if entry[:2] > after]
     size = min(request.page_size or _PAGE_SIZE_DEFAULT, _PAGE_SIZE_MAX)
     page = [_ongoing(topic, partition) for _, _, topic, partition in islice(rest, size)]
     last = page[-1] if len(rest) > size else None

@@ -184,7 +184,7 @@ class ControllerClient:
                 error = failure
                 continue
             quorum = answer.quorum
-            leader = next((one for one in quorum.nodes if one.node_id == quorum.leader_id), None)
+            leader = next((node for node in quorum.nodes if node.node_id == quorum.leader_id), None)
             # Releases up to 0.2.0 do not send their node id.
             if leader and (leader.node_id == answer.node_id or leader.address == address):
                 return answer

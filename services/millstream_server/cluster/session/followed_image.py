@@ -76,7 +76,9 @@ class FollowedImage:
     def take_entries(self, response: pb.WatchImageResponse) -> None:
         """Apply the entries that end at ``response.version``, except those already applied. Raises
         ImageGapError or NewerMetadataError."""
-        steps = [len(pb_command.MetadataEntry.FromString(one).commands) for one in response.entries]
+        steps = [
+            len(pb_command.MetadataEntry.FromString(entry).commands) for entry in response.entries
+        ]
         version = response.version - sum(steps)
         for entry, step in zip(response.entries, steps, strict=True):
             version += step

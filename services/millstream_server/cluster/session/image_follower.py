@@ -67,7 +67,7 @@ class ImageFollower:
         that is the same node, switch to any other node."""
         if self._call is None or self._next_address is not None:
             return
-        others = [one for one in self._channels.addresses if one != self._following]
+        others = [other for other in self._channels.addresses if other != self._following]
         if address in others or not others:
             self._next_address = address
         else:

@@ -139,8 +139,12 @@ class TransactionCoordinators:
                 )
                 for node, own in shards.items()
             )
-            found = [one for part in await asyncio.gather(*calls) for one in part.transactions]
-            return tuple(sorted(found, key=lambda one: one.transactional_id))
+            found = [
+                transaction
+                for part in await asyncio.gather(*calls)
+                for transaction in part.transactions
+            ]
+            return tuple(sorted(found, key=lambda transaction: transaction.transactional_id))
 
         return await retry_while(attempt, _WAIT_S)
 

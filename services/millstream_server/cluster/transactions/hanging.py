@@ -83,7 +83,11 @@ class HangingTransactions:
         hanging = await self._hanging_among(await self._open_in(partitions))
         return sorted(
             hanging,
-            key=lambda one: (one.partition.topic, one.partition.partition, one.start_offset),
+            key=lambda transaction: (
+                transaction.partition.topic,
+                transaction.partition.partition,
+                transaction.start_offset,
+            ),
         )
 
     async def abort(self, topic: str, number: int, start_offset: int) -> public_pb.OpenTransaction:
@@ -91,7 +95,7 @@ class HangingTransactions:
         return await self._abort(
             topic,
             number,
-            lambda one: one.start_offset == start_offset,
+            lambda transaction: transaction.start_offset == start_offset,
             f"that starts at offset {start_offset}",
         )
 
@@ -102,7 +106,7 @@ class HangingTransactions:
         return await self._abort(
             topic,
             number,
-            lambda one: one.producer == producer,
+            lambda transaction: transaction.producer == producer,
             f"of producer {producer.producer_id} with epoch {producer.epoch}",
         )
 
@@ -120,7 +124,11 @@ class HangingTransactions:
                 f"topic {name!r} has no partition {number}",
                 {"topic": name, "partition": str(number)},
             )
-        found = [one for one in await self._open_in([(topic.topic_id, number)]) if matches(one)]
+        found = [
+            transaction
+            for transaction in await self._open_in([(topic.topic_id, number)])
+            if matches(transaction)
+        ]
         if not found:
             raise ServiceError(
                 Reason.INVALID_TRANSACTION_STATE,
@@ -157,7 +165,8 @@ class HangingTransactions:
         if not found:
             return []
         request = public_pb.ListTransactionsRequest(
-            states=_UNFINISHED, producer_ids={one.producer.producer_id for one in found}
+            states=_UNFINISHED,
+            producer_ids={transaction.producer.producer_id for transaction in found},
         )
         # A marker ends the producer's open transaction whatever its epoch, so epochs do not count.
         awaited = {
@@ -166,12 +175,12 @@ class HangingTransactions:
             for partition in transaction.partitions
         }
         suspects = {
-            _identity(one)
-            for one in found
-            if (one.producer.producer_id, _key(one.partition)) not in awaited
+            _identity(transaction)
+            for transaction in found
+            if (transaction.producer.producer_id, _key(transaction.partition)) not in awaited
         }
         still_open = await self._open_in({partition for partition, _, _ in suspects})
-        return [one for one in still_open if _identity(one) in suspects]
+        return [transaction for transaction in still_open if _identity(transaction) in suspects]
 
     async def _open_in(self, partitions: Collection[_Partition]) -> list[public_pb.OpenTransaction]:
         """Ask the leaders for their open transactions. Deleted topics are skipped."""
@@ -195,7 +204,11 @@ class HangingTransactions:
                 )
                 for node_id, keys in led.items()
             )
-            return [one for part in await asyncio.gather(*calls) for one in part.transactions]
+            return [
+                transaction
+                for part in await asyncio.gather(*calls)
+                for transaction in part.transactions
+            ]
 
         return await retry_while(attempt, _WAIT_S)
 

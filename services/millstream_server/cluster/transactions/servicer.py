@@ -53,9 +53,9 @@ class TransactionServicer:
         """List the transactional ids that the caller may describe."""
         return pb.ListTransactionsResponse(
             transactions=[
-                visible_part(one, caller.access)
-                for one in await self._coordinators.list(request)
-                if caller.access.permits(TRANSACTIONAL_ID, one.transactional_id)
+                visible_part(transaction, caller.access)
+                for transaction in await self._coordinators.list(request)
+                if caller.access.permits(TRANSACTIONAL_ID, transaction.transactional_id)
             ]
         )
 
@@ -93,11 +93,13 @@ class TransactionServicer:
 def visible_part(transaction: pb.Transaction, access: Access) -> pb.Transaction:
     """Remove the topics and groups that the caller may not describe, and return the description."""
     if access.restricted:
-        for index, one in reversed(list(enumerate(transaction.partitions))):
-            if not (one.topic and access.permits(TOPIC, one.topic, Operation.DESCRIBE)):
+        for index, partition in reversed(list(enumerate(transaction.partitions))):
+            if not (partition.topic and access.permits(TOPIC, partition.topic, Operation.DESCRIBE)):
                 del transaction.partitions[index]
         transaction.group_ids[:] = [
-            one for one in transaction.group_ids if access.permits(GROUP, one, Operation.DESCRIBE)
+            group_id
+            for group_id in transaction.group_ids
+            if access.permits(GROUP, group_id, Operation.DESCRIBE)
         ]
     return transaction
 

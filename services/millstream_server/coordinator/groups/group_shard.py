@@ -207,7 +207,11 @@ class GroupShard:
         after = _partition_counts(group, self.topics)
         known = {**former.by_id, **self.topics.by_id}
         candidates = after.keys() | _partition_counts(group, former)
-        changed = [known[one].name for one in candidates if before.get(one) != after.get(one)]
+        changed = [
+            known[group_id].name
+            for group_id in candidates
+            if before.get(group_id) != after.get(group_id)
+        ]
         return tuple(sorted(changed))
 
     def _subscribed(self, group: Group) -> frozenset[bytes]:
@@ -217,4 +221,4 @@ class GroupShard:
 def _partition_counts(group: Group, topics: TopicIndex) -> dict[bytes, int]:
     """Return the partition count of each topic that a group subscribes to, by topic id."""
     ids = frozenset().union(*map(topics.subscribed, group.members.values()))
-    return {one: topics.by_id[one].partition_count for one in ids}
+    return {topic_id: topics.by_id[topic_id].partition_count for topic_id in ids}

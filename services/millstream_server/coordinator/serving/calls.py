@@ -254,7 +254,7 @@ class CoordinatorCalls:
     ) -> pb.ListGroupsResponse:
         groups = await self._shards.list_groups(messages.group_states(request.states))
         if not access.permits(CLUSTER.type, ""):
-            groups = [one for one in groups if access.permits(GROUP, one.group_id)]
+            groups = [group for group in groups if access.permits(GROUP, group.group_id)]
         return group_page(list(map(messages.group_summary, groups)), request)
 
     async def _describe_group(

@@ -85,7 +85,11 @@ class EndOffsets:
             or known.bounds.leader_epoch < self._leader_epoch(partition)
             or known.unsure
         ]
-        before = {one: self._known[one].bounds for one in doubtful if one in self._known}
+        before = {
+            partition: self._known[partition].bounds
+            for partition in doubtful
+            if partition in self._known
+        }
         confirmed = await self.refresh(doubtful) if doubtful else set()
         for partition in before.keys() - confirmed:
             known = self._known.get(partition)

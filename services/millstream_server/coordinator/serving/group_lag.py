@@ -118,9 +118,9 @@ class GroupLags:
         known = self._shards.topics.by_id
         committed: set[Partition] = set().union(*(group.committed_offsets for group in groups))
         return {
-            one
-            for one in committed
-            if one[0] in known and (not topic or known[one[0]].name == topic)
+            partition
+            for partition in committed
+            if partition[0] in known and (not topic or known[partition[0]].name == topic)
         }
 
     async def _refresh(self, groups: Iterable[Group], topic: str = "") -> None:
@@ -145,7 +145,9 @@ class GroupLags:
     ) -> dict[bytes, str]:
         """Return the group's topics that the caller asks for and may describe, by id."""
         known = self._shards.topics.by_id
-        topic_ids = shard.offsets.subscribed(group) | {one[0] for one in group.committed_offsets}
+        topic_ids = shard.offsets.subscribed(group) | {
+            entry[0] for entry in group.committed_offsets
+        }
         topics = (known[topic_id] for topic_id in topic_ids if topic_id in known)
         return {
             topic.topic_id: topic.name

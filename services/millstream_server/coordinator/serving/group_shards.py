@@ -88,7 +88,9 @@ class GroupRuntime(ShardRuntime[GroupShard]):
         assert isinstance(result, Result)
         if self._awaiting_outcomes:
             groups = {
-                one.group_id for one in result.records if isinstance(one, PendingOffsetRecord)
+                record.group_id
+                for record in result.records
+                if isinstance(record, PendingOffsetRecord)
             }
             for changed, group_id in self._awaiting_outcomes.items():
                 if group_id in groups:

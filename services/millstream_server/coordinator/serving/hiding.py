@@ -16,29 +16,32 @@ def hide_in_assignment(assignment: pb.Assignment, access: Access) -> None:
     """Withhold the topics that a pattern has selected, but that the member may not read."""
     if access.restricted:
         for entries in (assignment.partitions, assignment.pending):
-            _keep(entries, lambda one: may_read(access, one.topic_id))
+            _keep(entries, lambda entry: may_read(access, entry.topic_id))
 
 
 def ignore_hidden_names(owned: Any, access: Access) -> None:
     """Treat the name of a hidden topic in a member's report like the name of a missing topic."""
     if access.restricted:
-        _keep(owned, lambda one: bool(one.topic_id) or access.permits(TOPIC, one.topic))
+        _keep(owned, lambda topic: bool(topic.topic_id) or access.permits(TOPIC, topic.topic))
 
 
 def hide_in_offsets(response: pb.FetchOffsetsResponse, access: Access) -> None:
     """Keep the offsets of the topics that the caller may describe."""
     if access.restricted:
-        _keep(response.offsets, lambda one: access.permits(TOPIC, one.topic))
+        _keep(response.offsets, lambda offset: access.permits(TOPIC, offset.topic))
 
 
 def hide_in_group(group: pb.DescribeGroupResponse, access: Access) -> None:
     """Keep the subscriptions and partitions of the topics that the caller may describe."""
     if not access.restricted:
         return
-    assignments = (entries for one in group.members for entries in (one.owned, one.target))
+    assignments = (entries for member in group.members for entries in (member.owned, member.target))
     for entries in (group.pending_offsets, *assignments):
-        _keep(entries, lambda one: access.permits(TOPIC, one.topic))
-    for names in (*(one.topics for one in group.members), *(one.topics for one in group.history)):
+        _keep(entries, lambda entry: access.permits(TOPIC, entry.topic))
+    for names in (
+        *(member.topics for member in group.members),
+        *(sample.topics for sample in group.history),
+    ):
         _keep(names, lambda name: access.permits(TOPIC, name))
 
 

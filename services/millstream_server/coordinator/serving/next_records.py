@@ -73,9 +73,9 @@ class NextRecords:
             elif not search.found and bounds.start_offset <= search.reached < bounds.end_offset:
                 due.append((position[0], search))
             self._searches[position] = search
-        due = sorted(due, key=lambda one: one[1].round)[:_SEARCHES_PER_ROUND]
+        due = sorted(due, key=lambda entry: entry[1].round)[:_SEARCHES_PER_ROUND]
         for first in range(0, len(due), _SEARCHES_AT_ONCE):
-            await asyncio.gather(*(self._read(*one) for one in due[first:][:_SEARCHES_AT_ONCE]))
+            await asyncio.gather(*(self._read(*entry) for entry in due[first:][:_SEARCHES_AT_ONCE]))
 
     async def _read(self, partition: Partition, search: _Search) -> None:
         search.round = self._round

@@ -55,12 +55,14 @@ async def fetch_offsets(
             # cluster, and would make the reader report a truncation instead of resetting.
             if (found[partition].leader_epoch or 0) >= bounds.leader_epoch:
                 found[partition] = replace(found[partition], leader_epoch=None)
-    earliest = [partition for partition, one in found.items() if one.offset == EARLIEST_OFFSET]
+    earliest = [
+        partition for partition, commit in found.items() if commit.offset == EARLIEST_OFFSET
+    ]
     starts = await end_offsets.at(earliest, broker_pb.Position(earliest=True)) if earliest else {}
     return [
-        (partition, replace(one, offset=starts[partition]) if partition in starts else one)
-        for partition, one in found.items()
-        if one.offset >= 0 or partition in starts
+        (partition, replace(commit, offset=starts[partition]) if partition in starts else commit)
+        for partition, commit in found.items()
+        if commit.offset >= 0 or partition in starts
     ]
 
 
@@ -89,7 +91,7 @@ async def _note_beyond_end(
 ) -> Bounds:
     """Returns the bounds of the logs that end before their committed offset. The offsets were read
     before the leaders are asked, so a concurrent commit cannot make a log look too short."""
-    offsets = {partition: one.offset for partition, one in committed.items()}
+    offsets = {partition: commit.offset for partition, commit in committed.items()}
     too_short = await end_offsets.ending_before(offsets)
     for partition in too_short:
         shard.core.offsets.note_beyond_end(group_id, partition, committed[partition])

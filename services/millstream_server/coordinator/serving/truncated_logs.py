@@ -59,7 +59,9 @@ class TruncatedLogs:
     async def _ask(self) -> Bounds:
         """Fetch the bounds of the noted logs. A log stays noted until its new leader responds."""
         known = self._shards.topics.by_id
-        doubtful = {one: epoch for one, epoch in self._doubtful.items() if one[0] in known}
+        doubtful = {
+            partition: epoch for partition, epoch in self._doubtful.items() if partition[0] in known
+        }
         self._doubtful = dict(doubtful)  # without topics that were deleted
         found = {}
         for partition in await self._end_offsets.refresh(doubtful.keys()):

@@ -79,7 +79,7 @@ class Shards(Generic[Runtime]):
     async def drain(self) -> None:
         """Reject new requests, and wait a limited time until all accepted requests are stored."""
         self._stopping = True
-        draining = [asyncio.ensure_future(one.drain()) for one in self._runtimes.values()]
+        draining = [asyncio.ensure_future(runtime.drain()) for runtime in self._runtimes.values()]
         if draining:
             timeout_s = self._config.stop_timeout_ms / 1000
             _, late = await asyncio.wait(draining, timeout=timeout_s)

@@ -72,7 +72,7 @@ class TransactionCalls:
 
     async def _join(self, request: pb.JoinTransactionRequest) -> pb.JoinTransactionResponse:
         name, producer = request.transactional_id, Producer.of(request.producer)
-        partitions = [(one.topic_id, one.partition) for one in request.partitions]
+        partitions = [(partition.topic_id, partition.partition) for partition in request.partitions]
         group_ids = [request.group_id] if request.group_id else []
         if not request.verify_only:
             await self._check_partitions(partitions)
@@ -129,7 +129,7 @@ class TransactionCalls:
             shard = self._shards.shard(self._plane.image, number)
             found = await shard.call(partial(select, wrapper.request))
             image = self._plane.image
-            response.transactions.extend(describe(*one, image, self.node_id) for one in found)
+            response.transactions.extend(describe(*entry, image, self.node_id) for entry in found)
         return response
 
     def _shard(self, name: str) -> TransactionRuntime:
@@ -181,7 +181,7 @@ class TransactionCalls:
         """A partition that is missing from the image gets no marker, because it counts as deleted.
         It may therefore join a transaction only after the image has shown it."""
         image = self._plane.image
-        if any(image.partition(*one) is None for one in partitions):
+        if any(image.partition(*partition) is None for partition in partitions):
             if not await self._images.catch_up():
                 raise ServiceError(
                     Reason.COORDINATOR_LOADING,

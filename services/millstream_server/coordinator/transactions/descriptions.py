@@ -16,17 +16,20 @@ def select(
     candidates = shard.active if has_duration else shard.transactions
     return Result(
         [
-            (name, one)
-            for name, one in candidates.items()
+            (name, transaction)
+            for name, transaction in candidates.items()
             if name not in shard.expired
-            and (not states or one.phase.state in states)
-            and (not producer_ids or (one.marker or one.producer).producer_id in producer_ids)
-            and max(0, now.wall_ms - one.started_ms) >= request.min_duration_ms
+            and (not states or transaction.phase.state in states)
+            and (
+                not producer_ids
+                or (transaction.marker or transaction.producer).producer_id in producer_ids
+            )
+            and max(0, now.wall_ms - transaction.started_ms) >= request.min_duration_ms
         ]
     )
 
 
-def describe(name: str, one: Transaction, image: Image, node_id: int) -> pb.Transaction:
+def describe(name: str, transaction: Transaction, image: Image, node_id: int) -> pb.Transaction:
     """Return the description of a transactional id whose coordinator is ``node_id``."""
     partitions = [
         pb.TransactionPartition(
@@ -34,16 +37,16 @@ def describe(name: str, one: Transaction, image: Image, node_id: int) -> pb.Tran
             topic_id=topic_id,
             partition=number,
         )
-        for topic_id, number in one.partitions
+        for topic_id, number in transaction.partitions
     ]
     return pb.Transaction(
         transactional_id=name,
-        state=one.phase.state,
-        producer=(one.marker or one.producer).message(),
-        timeout_ms=one.timeout_ms,
-        start_timestamp_ms=one.started_ms if one.is_active else None,
-        update_timestamp_ms=one.updated_ms,
+        state=transaction.phase.state,
+        producer=(transaction.marker or transaction.producer).message(),
+        timeout_ms=transaction.timeout_ms,
+        start_timestamp_ms=transaction.started_ms if transaction.is_active else None,
+        update_timestamp_ms=transaction.updated_ms,
         partitions=sorted(partitions, key=lambda it: (it.topic, it.topic_id, it.partition)),
-        group_ids=sorted(one.group_ids),
+        group_ids=sorted(transaction.group_ids),
         coordinator_id=node_id,
     )

@@ -29,10 +29,14 @@ class TransactionMetrics(Collector):
     def collect(self) -> Iterable[Metric]:
         """The current values."""
         cores = [shard.core for shard in self._shards.serving()]
-        active = [one for core in cores for one in core.active.values()]
+        active = [transaction for core in cores for transaction in core.active.values()]
         now_ms = self._clock.wall_ms()
-        open_ms = [now_ms - one.started_ms for one in active if not one.is_ending]
-        ending_ms = [now_ms - one.updated_ms for one in active if one.is_ending]
+        open_ms = [
+            now_ms - transaction.started_ms for transaction in active if not transaction.is_ending
+        ]
+        ending_ms = [
+            now_ms - transaction.updated_ms for transaction in active if transaction.is_ending
+        ]
         yield GaugeMetricFamily(
             "millstream_transactional_ids",
             "Transactional ids of this coordinator that have not expired.",

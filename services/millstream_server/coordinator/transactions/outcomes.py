@@ -51,7 +51,8 @@ class OutcomeSender:
         )
         attempts = [partial(self._write_markers, outcome, set(transaction.partitions))]
         attempts += [
-            partial(self._tell_group, outcome, one) for one in sorted(transaction.group_ids)
+            partial(self._tell_group, outcome, group_id)
+            for group_id in sorted(transaction.group_ids)
         ]
         async with asyncio.TaskGroup() as tasks:
             for attempt in attempts:

@@ -87,7 +87,9 @@ class Transaction(Struct, frozen=True):
 
     def bytes_max(self, transactional_id: str) -> int:
         """Return an upper bound for the size of the record, in this phase and in later phases."""
-        texts = sum(len(one.encode()) + _GROUP_BYTES for one in (transactional_id, *self.group_ids))
+        texts = sum(
+            len(name.encode()) + _GROUP_BYTES for name in (transactional_id, *self.group_ids)
+        )
         return _FIXED_BYTES + _PARTITION_BYTES * len(self.partitions) + texts
 
 
@@ -100,23 +102,25 @@ class Record(Struct, frozen=True):
 
 def _encode(record: Record) -> EncodedRecord:
     key = pb.TransactionKey(transactional_id=record.transactional_id).SerializeToString()
-    if (one := record.value) is None:
+    if (transaction := record.value) is None:
         return key, None
     value = pb.TransactionValue(
-        producer=one.producer.message(),
-        timeout_ms=one.timeout_ms,
-        state=one.phase.state,
-        number=one.number,
+        producer=transaction.producer.message(),
+        timeout_ms=transaction.timeout_ms,
+        state=transaction.phase.state,
+        number=transaction.number,
         topics=[
             pb.TransactionTopic(topic_id=topic_id, partitions=[number for _, number in own])
-            for topic_id, own in groupby(sorted(one.partitions), lambda partition: partition[0])
+            for topic_id, own in groupby(
+                sorted(transaction.partitions), lambda partition: partition[0]
+            )
         ],
-        group_ids=sorted(one.group_ids),
-        start_timestamp_ms=one.started_ms,
-        update_timestamp_ms=one.updated_ms,
-        marker=one.marker.message() if one.marker else None,
-        previous=one.previous.message() if one.previous else None,
-        previous_outcome=one.previous_outcome.state,
+        group_ids=sorted(transaction.group_ids),
+        start_timestamp_ms=transaction.started_ms,
+        update_timestamp_ms=transaction.updated_ms,
+        marker=transaction.marker.message() if transaction.marker else None,
+        previous=transaction.previous.message() if transaction.previous else None,
+        previous_outcome=transaction.previous_outcome.state,
     )
     return key, value.SerializeToString()
 

@@ -71,7 +71,7 @@ class Configs:
             wanted = set(resource.configuration_keys or ())
             with errors_into(result):
                 entries = self._entries(image, resource.resource_type, resource.resource_name, call)
-                result.configs = [one for one in entries if not wanted or one.name in wanted]
+                result.configs = [entry for entry in entries if not wanted or entry.name in wanted]
             for entry in result.configs:
                 if not request.include_synonyms:
                     entry.synonyms = ()
@@ -109,14 +109,14 @@ class Configs:
             )
             results.append(result)
             with errors_into(result):
-                kept = [one for one in resource.configs if one.config_operation != _DELETE]
+                kept = [config for config in resource.configs if config.config_operation != _DELETE]
                 _check_alteration(resource, count, sets=bool(kept))
                 if resource.resource_type == _TOPIC:
                     topic = topic_by_name(change.image, resource.resource_name)
-                    values = {one.name: self._value(topic, one) for one in kept}
+                    values = {entry.name: self._value(topic, entry) for entry in kept}
                     # As in Kafka, deleting an unknown setting has no effect. MirrorMaker deletes
                     # every default setting of its source, which may be a newer Kafka.
-                    named = {one.name for one in resource.configs}
+                    named = {config.name for config in resource.configs}
                     unset = sorted(named & topic_config.TOPIC_CONFIG_KEYS.keys() - values.keys())
                     await _alter(change, topic, values, unset, request.validate_only)
         return incremental.IncrementalAlterConfigsResponse(responses=results)
@@ -156,7 +156,11 @@ class Configs:
             )
             results.append(result)
             with errors_into(result):
-                values = {one.name: one.value for one in resource.configs if one.value is not None}
+                values = {
+                    config.name: config.value
+                    for config in resource.configs
+                    if config.value is not None
+                }
                 _check_alteration(resource, count, sets=bool(values))
                 if resource.resource_type == _TOPIC:
                     topic = topic_by_name(change.image, resource.resource_name)
@@ -182,7 +186,7 @@ def _check_alteration(
 ) -> None:
     _check_kind(resource.resource_type)
     check_once(count, repr(resource.resource_name))
-    for name, times in counted((one.name for one in resource.configs), str):
+    for name, times in counted((config.name for config in resource.configs), str):
         check_once(times, name)
     # Removing a setting that was never set is allowed: Kafka's tool does so after every
     # reassignment.

@@ -38,10 +38,10 @@ def _configs(answered: str, result: Callable[..., Any]) -> Denials:
     return entries(
         "resources",
         answered,
-        lambda one, denial: denial.put_into(
-            result(resource_type=one.resource_type, resource_name=one.resource_name)
+        lambda resource, denial: denial.put_into(
+            result(resource_type=resource.resource_type, resource_name=resource.resource_name)
         ),
-        lambda one: (configured_resource(one).type, configured_resource(one).name),
+        lambda resource: (configured_resource(resource).type, configured_resource(resource).name),
     )
 
 
@@ -54,8 +54,10 @@ _DELETED_NAMES = entries(
 _DELETED_TOPICS = entries(
     "topics",
     "responses",
-    lambda one, denial: denial.put_into(delete_topics.DeletableTopicResult(one.name, one.topic_id)),
-    lambda one: (TOPIC, one.name or one.topic_id),
+    lambda topic, denial: denial.put_into(
+        delete_topics.DeletableTopicResult(topic.name, topic.topic_id)
+    ),
+    lambda topic: (TOPIC, topic.name or topic.topic_id),
 )
 
 
@@ -72,14 +74,14 @@ def elections(
     denial = screening.first
     results = [
         elect_leaders.ReplicaElectionResult(
-            one.topic, [elect_leaders.PartitionResult(n, *denial) for n in one.partitions]
+            topic.topic, [elect_leaders.PartitionResult(n, *denial) for n in topic.partitions]
         )
-        for one in request.topic_partitions or ()
+        for topic in request.topic_partitions or ()
     ]
     return elect_leaders.ElectLeadersResponse(0, denial.code, results)
 
 
-METADATA = entries("topics", "topics", _described, lambda one: (TOPIC, wanted_topic(one)))
+METADATA = entries("topics", "topics", _described, lambda topic: (TOPIC, wanted_topic(topic)))
 CREATE_TOPICS = entries("topics", "topics", named(create_topics.CreatableTopicResult))
 CREATE_PARTITIONS = entries(
     "topics", "results", named(create_partitions.CreatePartitionsTopicResult)

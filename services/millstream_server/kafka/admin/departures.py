@@ -49,7 +49,7 @@ class Departures:
         """Wait a little while the image names a dead leader of one of the topics."""
         if version < _FIRST_VERSION or not self._plane.in_touch():
             return
-        leader_ids = {one.leader_id for topic in topics for one in topic.partitions}
+        leader_ids = {partition.leader_id for topic in topics for partition in topic.partitions}
         leaders = filter(None, map(self._plane.image.node, leader_ids))
         await asyncio.gather(*map(self._wait_until_fenced, leaders))
 
@@ -71,7 +71,11 @@ class Departures:
             node
             for node in image.nodes.values()
             if node.fenced and node.listener(listener).kafka_port and node.node_id in self._node_ids
-            if any(node.node_id in one.replicas for topic in topics for one in topic.partitions)
+            if any(
+                node.node_id in partition.replicas
+                for topic in topics
+                for partition in topic.partitions
+            )
         ]
 
     def _over(self, node_id: int) -> None:

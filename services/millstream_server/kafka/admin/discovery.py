@@ -95,7 +95,7 @@ class Discovery:
             or question.cluster_operations
             or call.amendments
         )
-        named = (find_topic(self._plane.image, one) for one in question.topics or ())
+        named = (find_topic(self._plane.image, topic) for topic in question.topics or ())
         await self._departures.wait_for_successors(list(filter(None, named)), call.version)
         errors: dict[_Wanted, ErrorCode] = {}
         if question.topics is None:
@@ -183,7 +183,7 @@ class Discovery:
         missing."""
         if not self._missing(wanted) or not await self._images.catch_up():
             return {}
-        errors = {one: _why_missing(one) for one in self._missing(wanted)}
+        errors = {topic: _why_missing(topic) for topic in self._missing(wanted)}
         creatable = [
             str(name)
             for name, code in errors.items()
@@ -203,7 +203,7 @@ class Discovery:
 
     def _missing(self, wanted: Sequence[_Wanted]) -> list[_Wanted]:
         image = self._plane.image
-        return [one for one in wanted if find_topic(image, one) is None]
+        return [topic for topic in wanted if find_topic(image, topic) is None]
 
     async def _create(self, names: Sequence[str], call: Call) -> ErrorCode:
         """Create topics, and return the error for the topics that were not created. They all have
@@ -300,7 +300,7 @@ def _response(
                 access, TOPIC, found.name or ""
             )
         topics.append(found)
-    named = list(filter(None, (find_topic(image, one) for one in question.topics or ())))
+    named = list(filter(None, (find_topic(image, topic) for topic in question.topics or ())))
     nodes += departures.still_listed(image, named, question.version, question.listener)
     response = metadata.MetadataResponse(
         brokers=[

@@ -40,7 +40,9 @@ async def elect_leaders(
     change = await changes.begin(call, request.timeout_ms)
     if request.topic_partitions is not None:
         places = [
-            (one.topic, number) for one in request.topic_partitions for number in one.partitions
+            (topic.topic, number)
+            for topic in request.topic_partitions
+            for number in topic.partitions
         ]
     else:
         try:
@@ -74,10 +76,14 @@ def _in_need(image: Image, kind: int) -> list[Place]:
     """Return the partitions that need an election. This includes those whose election will fail,
     because Kafka reports them."""
     return [
-        (topic.name, one.number)
+        (topic.name, partition.number)
         for topic in image.topics.values()
-        for one in topic.partitions
-        if (one.leader_id is None if kind == _UNCLEAN else one.leader_id != one.preferred_leader_id)
+        for partition in topic.partitions
+        if (
+            partition.leader_id is None
+            if kind == _UNCLEAN
+            else partition.leader_id != partition.preferred_leader_id
+        )
     ]
 
 

@@ -56,7 +56,9 @@ def listed_topic(
                 leader_epoch=partition.leader_epoch,
                 replica_nodes=partition.replicas,
                 isr_nodes=partition.isr,
-                offline_replicas=[one for one in partition.replicas if one not in online],
+                offline_replicas=[
+                    replica_id for replica_id in partition.replicas if replica_id not in online
+                ],
             )
         )
     return MetadataResponseTopic(

@@ -50,9 +50,9 @@ class Logs:
         """Serve DeleteRecords."""
         change = await self._changes.begin(call, request.timeout_ms)
         offsets = {
-            (topic.name, one.partition_index): one.offset
+            (topic.name, partition.partition_index): partition.offset
             for topic in request.topics
-            for one in topic.partitions
+            for partition in topic.partitions
         }
         results, deletions = {}, {}
         for place, offset in offsets.items():
@@ -125,7 +125,9 @@ class Logs:
             return describe.DescribeLogDirsResponse(results=[empty])
         wanted = None
         if request.topics is not None:
-            wanted = {(one.topic, number) for one in request.topics for number in one.partitions}
+            wanted = {
+                (topic.topic, number) for topic in request.topics for number in topic.partitions
+            }
         answer = await log_dirs.describe_log_dirs(
             self._broker.replicas,
             self._broker.path,
@@ -133,7 +135,7 @@ class Logs:
             call.caller.access,
         )
         return describe.DescribeLogDirsResponse(
-            results=[_directory(one, wanted) for one in answer.log_dirs]
+            results=[_directory(log_dir, wanted) for log_dir in answer.log_dirs]
         )
 
 
@@ -143,11 +145,11 @@ def _directory(found: public.LogDir, wanted: set[Place] | None) -> describe.Desc
             error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=found.path
         )
     logs = {
-        (one.topic, one.partition): describe.DescribeLogDirsPartition(
-            partition_index=one.partition, partition_size=one.size_bytes
+        (partition.topic, partition.partition): describe.DescribeLogDirsPartition(
+            partition_index=partition.partition, partition_size=partition.size_bytes
         )
-        for one in found.partitions
-        if one.topic and (wanted is None or (one.topic, one.partition) in wanted)
+        for partition in found.partitions
+        if partition.topic and (wanted is None or (partition.topic, partition.partition) in wanted)
     }
     return describe.DescribeLogDirsResult(
         log_dir=found.path,

@@ -22,9 +22,9 @@ async def describe_quorum(
 ) -> describe.DescribeQuorumResponse:
     """Describe the voters. As in Kafka, the request must name the one partition and no other."""
     named = [
-        (topic.topic_name, one.partition_index)
+        (topic.topic_name, partition.partition_index)
         for topic in request.topics
-        for one in topic.partitions
+        for partition in topic.partitions
     ]
     if named != [(_TOPIC, 0)]:
         return _unknown_partitions(request)
@@ -36,8 +36,8 @@ async def describe_quorum(
     return describe.DescribeQuorumResponse(
         topics=[describe.TopicData(_TOPIC, [_partition(quorum)])],
         nodes=[
-            describe.Node(one.node_id, [describe.Listener("GRPC", *split_address(one.address))])
-            for one in quorum.nodes
+            describe.Node(node.node_id, [describe.Listener("GRPC", *split_address(node.address))])
+            for node in quorum.nodes
         ],
     )
 
@@ -54,8 +54,8 @@ def _partition(quorum: public.DescribeQuorumResponse) -> describe.PartitionData:
         leader_id=quorum.leader_id,
         leader_epoch=quorum.term,
         high_watermark=quorum.commit_index + 1,
-        current_voters=[_replica(one) for one in quorum.nodes],
-        observers=[_replica(one) for one in quorum.learners],
+        current_voters=[_replica(node) for node in quorum.nodes],
+        observers=[_replica(learner) for learner in quorum.learners],
     )
 
 
@@ -71,8 +71,8 @@ def _unknown_partitions(request: describe.DescribeQuorumRequest) -> describe.Des
         describe.TopicData(
             topic.topic_name,
             [
-                describe.PartitionData(one.partition_index, code, message)
-                for one in topic.partitions
+                describe.PartitionData(partition.partition_index, code, message)
+                for partition in topic.partitions
             ],
         )
         for topic in request.topics

@@ -31,9 +31,9 @@ async def alter_reassignments(
     change = await changes.begin(call, request.timeout_ms)
     any_factor = request.allow_replication_factor_change
     wishes = {
-        (topic.name, one.partition_index): one.replicas
+        (topic.name, partition.partition_index): partition.replicas
         for topic in request.topics
-        for one in topic.partitions
+        for partition in topic.partitions
     }
     results, moves = {}, {}
     for place, replicas in wishes.items():
@@ -99,17 +99,17 @@ async def list_reassignments(
         (topic.name, number) for topic in request.topics or () for number in topic.partition_indexes
     }
     moving = {
-        (topic.name, one.number): ongoing.OngoingPartitionReassignment(
-            partition_index=one.number,
-            replicas=(*one.target, *one.removing),
-            adding_replicas=one.adding,
-            removing_replicas=one.removing,
+        (topic.name, partition.number): ongoing.OngoingPartitionReassignment(
+            partition_index=partition.number,
+            replicas=(*partition.target, *partition.removing),
+            adding_replicas=partition.adding,
+            removing_replicas=partition.removing,
         )
         for topic in plane.image.topics.values()
         if call.caller.access.permits(TOPIC, topic.name)
-        for one in topic.partitions
-        if one.reassignment is not None
-        and (request.topics is None or (topic.name, one.number) in wanted)
+        for partition in topic.partitions
+        if partition.reassignment is not None
+        and (request.topics is None or (topic.name, partition.number) in wanted)
     }
     return ongoing.ListPartitionReassignmentsResponse(
         topics=[

@@ -171,7 +171,7 @@ def admin_routes(
 
 
 def _topics_by_name(request: Any) -> list[Resource]:
-    return topics(one.name for one in request.topics)
+    return topics(topic.name for topic in request.topics)
 
 
 def _described_topics(request: metadata.MetadataRequest) -> list[Resource]:
@@ -180,4 +180,6 @@ def _described_topics(request: metadata.MetadataRequest) -> list[Resource]:
 
 
 def _deleted_topics(request: delete_topics.DeleteTopicsRequest) -> list[Resource]:
-    return topics([*request.topic_names, *(one.name or one.topic_id for one in request.topics)])
+    return topics(
+        [*request.topic_names, *(topic.name or topic.topic_id for topic in request.topics)]
+    )

@@ -73,12 +73,12 @@ class Topics:
         defaults = {**self._defaults, **self._retention.topic_configs}
         result.configs = [
             create.CreatableTopicConfigs(
-                name=one.name,
-                value=one.value,
-                read_only=one.read_only,
-                config_source=one.config_source,
+                name=entry.name,
+                value=entry.value,
+                read_only=entry.read_only,
+                config_source=entry.config_source,
             )
-            for one in topic_entries(topic.configs, defaults, result.replication_factor)
+            for entry in topic_entries(topic.configs, defaults, result.replication_factor)
         ]
 
     async def delete_topics(
@@ -86,7 +86,9 @@ class Topics:
     ) -> delete.DeleteTopicsResponse:
         """Serve DeleteTopics."""
         change = await self._changes.begin(call, request.timeout_ms)
-        named = request.topics or [delete.DeleteTopicState(name=one) for one in request.topic_names]
+        named = request.topics or [
+            delete.DeleteTopicState(name=topic_name) for topic_name in request.topic_names
+        ]
         results = []
         for asked, count in counted(named, attrgetter("name", "topic_id")):
             result = delete.DeletableTopicResult(name=asked.name, topic_id=asked.topic_id)
@@ -125,18 +127,18 @@ async def _create(
         replication_factor=len(chosen[0].broker_ids)
         if chosen
         else max(0, asked.replication_factor),
-        configs={one.name: one.value or "" for one in asked.configs},
+        configs={config.name: config.value or "" for config in asked.configs},
         validate_only=validate_only,
     )
 
     async def work() -> public.Topic:
         _check_numbers(asked)
-        for one in asked.configs:
-            if one.value is None:
-                raise ServiceError(Reason.INVALID_CONFIG, f"{one.name} has no value")
+        for config in asked.configs:
+            if config.value is None:
+                raise ServiceError(Reason.INVALID_CONFIG, f"{config.name} has no value")
         write = pb.ExecuteRequest(create_topic=twin)
         if chosen:
-            replicas = _assignments(one.broker_ids for one in chosen)
+            replicas = _assignments(assignment.broker_ids for assignment in chosen)
             assigned = pb.CreateAssignedTopic(request=twin, assignments=replicas)
             write = pb.ExecuteRequest(create_assigned_topic=assigned)
         return (await change.execute(write)).create_topic.topic
@@ -160,7 +162,7 @@ def _check_numbers(asked: create.CreatableTopic) -> None:
                 reason,
                 f"the number of {what} must be at least 1, or -1 for the default, not {number}",
             )
-    numbers = sorted(one.partition_index for one in asked.assignments)
+    numbers = sorted(assignment.partition_index for assignment in asked.assignments)
     if numbers != list(range(len(numbers))):
         raise ServiceError(
             Reason.INVALID_REPLICA_ASSIGNMENT,
@@ -190,7 +192,7 @@ async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only
     )
     write = pb.ExecuteRequest(create_partitions=twin)
     if asked.assignments:
-        replicas = _assignments(one.broker_ids for one in asked.assignments)
+        replicas = _assignments(assignment.broker_ids for assignment in asked.assignments)
         assigned = pb.CreateAssignedPartitions(request=twin, assignments=replicas)
         write = pb.ExecuteRequest(create_assigned_partitions=assigned)
     await change.audited(twin, partial(change.execute, write))

@@ -51,15 +51,15 @@ async def list_groups(
         return ListGroupsResponse(error_code=code_for(error))
     access = call.caller.access
     if not access.permits(ResourceType.CLUSTER, ""):
-        summaries = [one for one in summaries if access.permits(GROUP, one.group_id)]
+        summaries = [summary for summary in summaries if access.permits(GROUP, summary.group_id)]
     states = {name.strip().lower() for name in request.states_filter}
     types = {name.strip().lower() for name in request.types_filter}
     return ListGroupsResponse(
         groups=[
-            one
-            for one in map(_listed, summaries)
-            if (not states or one.group_state.lower() in states)
-            and (not types or one.group_type in types)
+            group
+            for group in map(_listed, summaries)
+            if (not states or group.group_state.lower() in states)
+            and (not types or group.group_type in types)
         ]
     )
 

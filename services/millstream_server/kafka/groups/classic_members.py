@@ -41,7 +41,7 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
             session_timeout_ms=request.session_timeout_ms,
             rebalance_timeout_ms=request.rebalance_timeout_ms,
         ),
-        tuple((one.name, bytes(one.metadata)) for one in request.protocols),
+        tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols),
     )
     try:
         checked = ClassicJoin(
@@ -79,7 +79,9 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
 
 async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> SyncGroupResponse:
     """Return a member's assignment once the leader's assignments are stored."""
-    assignments = {one.member_id: bytes(one.assignment) for one in request.assignments}
+    assignments = {
+        assignment.member_id: bytes(assignment.assignment) for assignment in request.assignments
+    }
     try:
         reply: Synced = await groups.hold(
             request.group_id,
@@ -138,7 +140,9 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
         only = await remove(MemberIdentity(member_id=request.member_id))
         return LeaveGroupResponse(error_code=only.error_code)
     members = await each(remove, request.members)
-    failures = (one.error_code for one in members if one.error_code not in _ABOUT_ONE_MEMBER)
+    failures = (
+        member.error_code for member in members if member.error_code not in _ABOUT_ONE_MEMBER
+    )
     return LeaveGroupResponse(error_code=next(failures, 0), members=members)
 
 

@@ -30,13 +30,20 @@ _FIRST_VERSION_WITH_GROUPS = 8
 
 def _groups(asked: str, answered: str, result: Callable[[str], Any]) -> Denials:
     return entries(
-        asked, answered, lambda one, denial: denial.put_into(result(one)), lambda one: (GROUP, one)
+        asked,
+        answered,
+        lambda entry, denial: denial.put_into(result(entry)),
+        lambda entry: (GROUP, entry),
     )
 
 
-DESCRIBE = _groups("groups", "groups", lambda one: describe_groups.DescribedGroup(group_id=one))
+DESCRIBE = _groups(
+    "groups", "groups", lambda group_id: describe_groups.DescribedGroup(group_id=group_id)
+)
 DESCRIBE_CONSUMERS = _groups(
-    "group_ids", "groups", lambda one: consumer_group_describe.DescribedGroup(group_id=one)
+    "group_ids",
+    "groups",
+    lambda group_id: consumer_group_describe.DescribedGroup(group_id=group_id),
 )
 DELETE = _groups("groups_names", "results", delete_groups.DeletableGroupResult)
 _committed = partitioned(
@@ -66,7 +73,7 @@ def coordinators(request: find_coordinator.FindCoordinatorRequest, screening: Sc
 def commits(request: offset_commit.OffsetCommitRequest, screening: Screening) -> Any:
     """OffsetCommit reports a denied group in every partition."""
     if denial := screening.denied.get((GROUP, request.group_id)):
-        topics = [_committed(one, denial) for one in request.topics]
+        topics = [_committed(topic, denial) for topic in request.topics]
         return offset_commit.OffsetCommitResponse(topics=topics)
     return entries("topics", "topics", _committed)(request, screening)
 
@@ -76,7 +83,7 @@ def transaction_commits(
 ) -> Any:
     """TxnOffsetCommit reports a denied transactional id or group in every partition."""
     if any(kind is not TOPIC for kind, _ in screening.denied):
-        topics = [_committed_in_transaction(one, screening.first) for one in request.topics]
+        topics = [_committed_in_transaction(topic, screening.first) for topic in request.topics]
         return txn_offset_commit.TxnOffsetCommitResponse(topics=topics)
     return entries("topics", "topics", _committed_in_transaction)(request, screening)
 
@@ -93,7 +100,7 @@ def fetched_offsets(request: offset_fetch.OffsetFetchRequest, screening: Screeni
     if screening.version >= _FIRST_VERSION_WITH_GROUPS:
         return _offsets_of_groups(request, screening)
     if denial := screening.denied.get((GROUP, request.group_id)):
-        topics = [_no_offsets(one, denial) for one in request.topics or ()]
+        topics = [_no_offsets(topic, denial) for topic in request.topics or ()]
         return offset_fetch.OffsetFetchResponse(topics=topics, error_code=denial.code)
     return entries("topics", "topics", _no_offsets)(request, screening)
 
@@ -102,8 +109,10 @@ def _offsets_of_groups(request: offset_fetch.OffsetFetchRequest, screening: Scre
     entries(
         "groups",
         "groups",
-        lambda one, denial: offset_fetch.OffsetFetchResponseGroup(one.group_id, (), denial.code),
-        lambda one: (GROUP, one.group_id),
+        lambda group, denial: offset_fetch.OffsetFetchResponseGroup(
+            group.group_id, (), denial.code
+        ),
+        lambda group: (GROUP, group.group_id),
     )(request, screening)
     denied: dict[str, list[tuple[Any, Denial]]] = {}
     for group in request.groups:
@@ -112,7 +121,7 @@ def _offsets_of_groups(request: offset_fetch.OffsetFetchRequest, screening: Scre
 
     def amend(response: Any) -> None:
         for group in response.groups:
-            results = (_no_offsets(*one) for one in denied.get(group.group_id, ()))
+            results = (_no_offsets(*topic) for topic in denied.get(group.group_id, ()))
             group.topics = [*group.topics, *results]
 
     screening.amendments.append(amend)

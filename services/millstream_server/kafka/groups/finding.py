@@ -51,13 +51,13 @@ class CoordinatorFinder:
         found = await self._of_keys(request.key_type, keys, call)
         if several:
             return FindCoordinatorResponse(coordinators=found)
-        (one,) = found
+        (coordinator,) = found
         return FindCoordinatorResponse(
-            error_code=one.error_code,
-            error_message=one.error_message,
-            node_id=one.node_id,
-            host=one.host,
-            port=one.port,
+            error_code=coordinator.error_code,
+            error_message=coordinator.error_message,
+            node_id=coordinator.node_id,
+            host=coordinator.host,
+            port=coordinator.port,
         )
 
     async def _of_keys(self, key_type: int, keys: Sequence[str], call: Call) -> list[Coordinator]:
@@ -78,12 +78,14 @@ class CoordinatorFinder:
         shards = set(map(image.shard_of_group, keys))
         with contextlib.suppress(TimeoutError, ServiceError):
             async with asyncio.timeout(_WAIT_MS / 1000):
-                while await self._lacks_owner([one for one in image.shards if one.shard in shards]):
+                while await self._lacks_owner(
+                    [lease for lease in image.shards if lease.shard in shards]
+                ):
                     image = await self._plane.wait_for_version(image.version + 1)
         return [self._of_key(self._plane.image, key, call.listener) for key in keys]
 
     async def _lacks_owner(self, leases: Sequence[ShardLease]) -> bool:
-        for owner in map(self._plane.image.node, {one.owner_id for one in leases}):
+        for owner in map(self._plane.image.node, {lease.owner_id for lease in leases}):
             if owner is None or await self._dead_nodes.is_dead(owner):
                 return True
         return False

@@ -74,10 +74,10 @@ async def commit(
                 name=topic.name,
                 partitions=[
                     offset_commit.OffsetCommitResponsePartition(
-                        partition_index=one.partition_index,
-                        error_code=codes.get((topic.name, one.partition_index), otherwise),
+                        partition_index=partition.partition_index,
+                        error_code=codes.get((topic.name, partition.partition_index), otherwise),
                     )
-                    for one in topic.partitions
+                    for partition in topic.partitions
                 ],
             )
             for topic in request.topics
@@ -106,10 +106,10 @@ async def commit_in_transaction(
                 name=topic.name,
                 partitions=[
                     txn_offset_commit.TxnOffsetCommitResponsePartition(
-                        partition_index=one.partition_index,
-                        error_code=codes.get((topic.name, one.partition_index), otherwise),
+                        partition_index=partition.partition_index,
+                        error_code=codes.get((topic.name, partition.partition_index), otherwise),
                     )
-                    for one in topic.partitions
+                    for partition in topic.partitions
                 ],
             )
             for topic in request.topics
@@ -139,15 +139,15 @@ async def _stored(
     """Store the offsets of a request. Returns the error codes of some partitions, and the code of
     all others."""
     try:
-        groups.admission.check_offset_count(sum(len(one.partitions) for one in request.topics))
+        groups.admission.check_offset_count(sum(len(topic.partitions) for topic in request.topics))
         await groups.catch_up(
-            (topic.name, (one.partition_index for one in topic.partitions))
+            (topic.name, (partition.partition_index for partition in topic.partitions))
             for topic in request.topics
         )
         errors = await store(_offsets(request))
     except ServiceError as error:
         return {}, request_codes.get(error.reason) or code_for(error)
-    codes = {name: _OFFSET_CODES[one.reason] if one else 0 for name, one in errors.items()}
+    codes = {name: _OFFSET_CODES[error.reason] if error else 0 for name, error in errors.items()}
     return codes, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
@@ -157,13 +157,13 @@ def _sender(request: _Commit, generation: int) -> Sender:
 
 def _offsets(request: _Commit) -> _Offsets:
     return {
-        (topic.name, one.partition_index): (
-            one.committed_offset,
-            one.committed_leader_epoch if one.committed_leader_epoch >= 0 else None,
-            one.committed_metadata or "",
+        (topic.name, partition.partition_index): (
+            partition.committed_offset,
+            partition.committed_leader_epoch if partition.committed_leader_epoch >= 0 else None,
+            partition.committed_metadata or "",
         )
         for topic in request.topics
-        for one in topic.partitions
+        for partition in topic.partitions
     }
 
 
@@ -179,7 +179,9 @@ async def fetch(
             topics=[
                 offset_fetch.OffsetFetchResponseTopic(
                     name=name,
-                    partitions=[offset_fetch.OffsetFetchResponsePartition(**one) for one in some],
+                    partitions=[
+                        offset_fetch.OffsetFetchResponsePartition(**fields) for fields in some
+                    ],
                 )
                 for name, some in topics.items()
             ],
@@ -195,7 +197,9 @@ async def fetch(
             topics=[
                 offset_fetch.OffsetFetchResponseTopics(
                     name=name,
-                    partitions=[offset_fetch.OffsetFetchResponsePartitions(**one) for one in some],
+                    partitions=[
+                        offset_fetch.OffsetFetchResponsePartitions(**fields) for fields in some
+                    ],
                 )
                 for name, some in topics.items()
             ],
@@ -215,11 +219,11 @@ async def _fetched(
     """
     # None stands for an unstable offset.
     found: dict[TopicPartition, CommittedOffset | None] = {
-        (one.name, n): _NO_OFFSET for one in asked or () for n in one.partition_indexes
+        (topic.name, n): _NO_OFFSET for topic in asked or () for n in topic.partition_indexes
     }
     code = ErrorCode.NONE
     try:
-        await groups.catch_up((one.name, one.partition_indexes) for one in asked or ())
+        await groups.catch_up((topic.name, topic.partition_indexes) for topic in asked or ())
         wanted = None if asked is None else found
         known = await groups.call_after_outcomes(
             group_id,
@@ -255,16 +259,22 @@ async def delete(
     """Delete committed offsets, and write a line to the audit log."""
     twin = pb.DeleteOffsetsRequest(group_id=request.group_id)
     for topic in request.topics:
-        numbers = {one.partition_index for one in topic.partitions if one.partition_index >= 0}
+        numbers = {
+            partition.partition_index
+            for partition in topic.partitions
+            if partition.partition_index >= 0
+        }
         twin.partitions.add(topic=topic.name[:_NAME_LENGTH_MAX], partitions=sorted(numbers))
     try:
-        await groups.catch_up((one.topic, one.partitions) for one in twin.partitions)
+        await groups.catch_up(
+            (partition.topic, partition.partitions) for partition in twin.partitions
+        )
         outcome = await groups.call_audited(request.group_id, partial(_delete, twin), twin, call)
     except ServiceError as error:
         return offset_delete.OffsetDeleteResponse(error_code=code_for(error))
     codes = {
-        (one.topic, one.partition): ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if one.error else 0
-        for one in outcome.results
+        (result.topic, result.partition): ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if result.error else 0
+        for result in outcome.results
     }
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     return offset_delete.OffsetDeleteResponse(
@@ -273,10 +283,10 @@ async def delete(
                 name=topic.name,
                 partitions=[
                     offset_delete.OffsetDeleteResponsePartition(
-                        partition_index=one.partition_index,
-                        error_code=codes.get((topic.name, one.partition_index), unknown),
+                        partition_index=partition.partition_index,
+                        error_code=codes.get((topic.name, partition.partition_index), unknown),
                     )
-                    for one in topic.partitions
+                    for partition in topic.partitions
                 ],
             )
             for topic in request.topics
@@ -288,7 +298,11 @@ def _delete(
     request: pb.DeleteOffsetsRequest, core: GroupShard, now: Moment
 ) -> Result[pb.CommitOffsetsResponse]:
     """Run the handler, and convert its reply to the message that the audit log reads."""
-    named = ((one.topic, number) for one in request.partitions for number in one.partitions)
+    named = (
+        (partition.topic, number)
+        for partition in request.partitions
+        for number in partition.partitions
+    )
     result = core.kafka.delete_offsets(request.group_id, named)
     outcome = pb.CommitOffsetsResponse()
     for (name, number), error in result.reply.items():

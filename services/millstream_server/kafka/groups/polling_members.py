@@ -117,7 +117,9 @@ def _owned(request: ConsumerGroupHeartbeatRequest) -> Partitions | None:
     if request.topic_partitions is None:
         return None
     return frozenset(
-        (one.topic_id, number) for one in request.topic_partitions for number in one.partitions
+        (topic.topic_id, number)
+        for topic in request.topic_partitions
+        for number in topic.partitions
     )
 
 

@@ -176,7 +176,7 @@ def _group_and_topics(request: Any, on_topics: Operation | None = None) -> list[
     """A null list of topics stands for all topics."""
     if request.topics is None:
         return [*one_group(request), ANY_TOPIC]
-    return [*one_group(request), *topics((one.name for one in request.topics), on_topics)]
+    return [*one_group(request), *topics((topic.name for topic in request.topics), on_topics)]
 
 
 def _transaction_offsets(request: txn_offset_commit.TxnOffsetCommitRequest) -> list[Resource]:
@@ -187,4 +187,6 @@ def _transaction_offsets(request: txn_offset_commit.TxnOffsetCommitRequest) -> l
 def _fetched_offsets(request: offset_fetch.OffsetFetchRequest) -> list[Resource]:
     """From version 8 on, a request lists several groups."""
     entries: list[Any] = [*request.groups] or [request]
-    return list(dict.fromkeys(one for entry in entries for one in _group_and_topics(entry)))
+    return list(
+        dict.fromkeys(resource for entry in entries for resource in _group_and_topics(entry))
+    )

@@ -26,7 +26,9 @@ async def describe_producers(
                 results[number] = _partition(leaders, topic.name, number)
                 await asyncio.sleep(0)  # each partition may have thousands of producers
     return describe.DescribeProducersResponse(
-        topics=[describe.TopicResponse(name, list(one.values())) for name, one in topics.items()]
+        topics=[
+            describe.TopicResponse(name, list(topic.values())) for name, topic in topics.items()
+        ]
     )
 
 

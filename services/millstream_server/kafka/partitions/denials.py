@@ -13,15 +13,16 @@ from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 
 def _produced(topic: produce.TopicProduceData, denial: Denial) -> produce.TopicProduceResponse:
     results = [
-        denial.put_into(produce.PartitionProduceResponse(one.index, base_offset=-1))
-        for one in topic.partition_data
+        denial.put_into(produce.PartitionProduceResponse(partition.index, base_offset=-1))
+        for partition in topic.partition_data
     ]
     return produce.TopicProduceResponse(topic.topic_id, results, topic.name)
 
 
 def _fetched(topic: fetch.FetchTopic, denial: Denial) -> fetch.FetchableTopicResponse:
     results = [
-        fetch.PartitionData(one.partition, denial.code, -1, records=()) for one in topic.partitions
+        fetch.PartitionData(partition.partition, denial.code, -1, records=())
+        for partition in topic.partitions
     ]
     return fetch.FetchableTopicResponse(topic.topic_id, results, topic.topic)
 
@@ -29,7 +30,9 @@ def _fetched(topic: fetch.FetchTopic, denial: Denial) -> fetch.FetchableTopicRes
 def _epochs(
     topic: epochs.OffsetForLeaderTopic, denial: Denial
 ) -> epochs.OffsetForLeaderTopicResult:
-    results = [epochs.EpochEndOffset(denial.code, one.partition) for one in topic.partitions]
+    results = [
+        epochs.EpochEndOffset(denial.code, partition.partition) for partition in topic.partitions
+    ]
     return epochs.OffsetForLeaderTopicResult(topic.topic, results)
 
 
@@ -41,7 +44,7 @@ def _producers(
 
 
 _PRODUCED_TOPICS = entries(
-    "topic_data", "responses", _produced, lambda one: (TOPIC, one.name or one.topic_id)
+    "topic_data", "responses", _produced, lambda topic: (TOPIC, topic.name or topic.topic_id)
 )
 
 
@@ -56,11 +59,13 @@ def _screen_produce(request: produce.ProduceRequest, screening: Screening) -> No
 
 
 PRODUCE = _screen_produce
-FETCH = entries("topics", "responses", _fetched, lambda one: (TOPIC, one.topic or one.topic_id))
+FETCH = entries(
+    "topics", "responses", _fetched, lambda topic: (TOPIC, topic.topic or topic.topic_id)
+)
 LIST_OFFSETS = entries(
     "topics",
     "topics",
     partitioned(list_offsets.ListOffsetsTopicResponse, list_offsets.ListOffsetsPartitionResponse),
 )
-EPOCHS = entries("topics", "topics", _epochs, lambda one: (TOPIC, one.topic))
+EPOCHS = entries("topics", "topics", _epochs, lambda topic: (TOPIC, topic.topic))
 PRODUCERS = entries("topics", "topics", _producers)

@@ -135,11 +135,13 @@ class _Fetch(Struct, eq=False):
 
     def _has_enough(self) -> bool:
         missing = self._request.min_bytes
-        for replica, one in self._wanted.items():
-            if one.offset < self._reader.end_offset(replica, self._isolation):
+        for replica, partition in self._wanted.items():
+            if partition.offset < self._reader.end_offset(replica, self._isolation):
                 if missing <= 1:
                     return True
-                missing -= max(1, self._reader.readable_bytes(replica, self._isolation, one.offset))
+                missing -= max(
+                    1, self._reader.readable_bytes(replica, self._isolation, partition.offset)
+                )
                 if missing <= 0:
                     break
         return missing <= 0
@@ -154,7 +156,9 @@ class _Fetch(Struct, eq=False):
     def lost(self, error: ServiceError) -> None:
         """Fail the partitions that can no longer be read, and stop waiting."""
         if self._deadline_s is not None:
-            for replica in [one for one in self._wanted if self not in one.readers]:
+            for replica in [
+                partition for partition in self._wanted if self not in partition.readers
+            ]:
                 self._fail(replica, error)
             self._wake()
 
@@ -178,8 +182,8 @@ class _Fetch(Struct, eq=False):
         try:
             self._context.check_session()
         except ServiceError as error:  # A new leader may have records that this broker lacks.
-            for replica, one in tuple(self._wanted.items()):
-                if one.offset >= self._reader.end_offset(replica, self._isolation):
+            for replica, partition in tuple(self._wanted.items()):
+                if partition.offset >= self._reader.end_offset(replica, self._isolation):
                     self._fail(replica, error)
         self._exchange.go_on_soon(self._read)
 
@@ -213,10 +217,10 @@ class _Fetch(Struct, eq=False):
         self._respond(reading)
 
     def _respond(self, reading: Reading) -> None:
-        for one, error in reading.failed:
-            self._fail(one.replica, error)
-        for replica, one in self._wanted.items():
-            self._set_offsets(replica, one.result)
+        for partition, error in reading.failed:
+            self._fail(partition.replica, error)
+        for replica, partition in self._wanted.items():
+            self._set_offsets(replica, partition.result)
         self._exchange.answer(self._response)
 
     def _set_offsets(self, replica: Replica, result: fetch.PartitionData) -> None:

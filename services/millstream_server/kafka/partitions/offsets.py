@@ -41,7 +41,8 @@ class OffsetLookups:
         topics = []
         for topic in request.topics:
             found = [
-                await self._offset(topic.name, one, level, ends, call) for one in topic.partitions
+                await self._offset(topic.name, partition, level, ends, call)
+                for partition in topic.partitions
             ]
             topics.append(list_offsets.ListOffsetsTopicResponse(topic.name, found))
         self._context.counters.durations["list_offsets"].observe(

@@ -137,12 +137,14 @@ class Producing:
             topic_id = leaders.topic_id(topic.name, topic.topic_id)
             results: list[produce.PartitionProduceResponse] = []
             topics.append(produce.TopicProduceResponse(topic_id, results, topic.name))
-            for one in topic.partition_data:
-                name = (topic.name or topic_id, one.index)
-                results.append(result := produce.PartitionProduceResponse(one.index))
-                parts.append(_Part(pending, topic_id, name, name in named, one.records, result))
+            for partition in topic.partition_data:
+                name = (topic.name or topic_id, partition.index)
+                results.append(result := produce.PartitionProduceResponse(partition.index))
+                parts.append(
+                    _Part(pending, topic_id, name, name in named, partition.records, result)
+                )
                 named.add(name)
-                is_coming = is_coming or leaders.is_coming(topic_id, one.index)
+                is_coming = is_coming or leaders.is_coming(topic_id, partition.index)
         parts.reverse()
         return parts, is_coming
 
@@ -270,8 +272,8 @@ def all_refused(request: produce.ProduceRequest, code: ErrorCode) -> produce.Pro
             produce.TopicProduceResponse(
                 topic.topic_id,
                 [
-                    produce.PartitionProduceResponse(one.index, code, -1)
-                    for one in topic.partition_data
+                    produce.PartitionProduceResponse(partition.index, code, -1)
+                    for partition in topic.partition_data
                 ],
                 topic.name,
             )

@@ -36,7 +36,11 @@ class Reading:
         self._reader = reader
         self._isolation = isolation
         self._left = deque(
-            [one for one in wanted if one.offset < reader.end_offset(one.replica, isolation)]
+            [
+                partition
+                for partition in wanted
+                if partition.offset < reader.end_offset(partition.replica, isolation)
+            ]
         )
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
@@ -46,22 +50,26 @@ class Reading:
         """Read partitions on the event loop until one needs a thread. Return True if none did."""
         reader, isolation, read = self._reader, self._isolation, self._reader.read_kafka_quickly
         while self._left and self._bytes < self._bytes_max:
-            one = self._left[0]
-            replica, offset, allowed = one.replica, one.offset, _AT_ONCE_BYTES - self._bytes
+            partition = self._left[0]
+            replica, offset, allowed = (
+                partition.replica,
+                partition.offset,
+                _AT_ONCE_BYTES - self._bytes,
+            )
             if reader.readable_bytes(replica, isolation, offset) > allowed:
                 return False
-            size = max(1, min(one.bytes_max, self._bytes_max - self._bytes, allowed))
+            size = max(1, min(partition.bytes_max, self._bytes_max - self._bytes, allowed))
             may_convert = self._bytes < _CONVERTED_AT_ONCE_BYTES
             try:
                 batches = reader.read_now(
                     replica, offset, read, replica, isolation, offset, size, may_convert
                 )
             except ServiceError as error:
-                self.failed.append((one, error))
+                self.failed.append((partition, error))
             else:
                 if batches is None:
                     return False
-                self._add(one, batches)
+                self._add(partition, batches)
             self._left.popleft()
         return True
 
@@ -69,28 +77,33 @@ class Reading:
         """Read the remaining partitions on the thread pool."""
         reader = self._reader
         while self._left and self._bytes < self._bytes_max:
-            one = self._left.popleft()
-            size = max(1, min(one.bytes_max, self._bytes_max - self._bytes))
-            job = partial(reader.read_kafka, one.replica, self._isolation, one.offset, size)
+            partition = self._left.popleft()
+            size = max(1, min(partition.bytes_max, self._bytes_max - self._bytes))
+            job = partial(
+                reader.read_kafka, partition.replica, self._isolation, partition.offset, size
+            )
             try:
-                self._add(one, await reader.read_on_pool(one.replica, one.offset, job, _size_of))
+                self._add(
+                    partition,
+                    await reader.read_on_pool(partition.replica, partition.offset, job, _size_of),
+                )
             except ServiceError as error:
-                self.failed.append((one, error))
+                self.failed.append((partition, error))
 
-    def _add(self, one: Wanted, batches: KafkaBatches) -> None:
+    def _add(self, partition: Wanted, batches: KafkaBatches) -> None:
         """Add batches to the response if they fit. The first batches of a response may exceed its
         limit, so that a client can read every batch (KIP-74)."""
         pieces, next_offset, aborted = batches
         size = sum(map(len, pieces))
         if not self._bytes or self._bytes + size <= self._bytes_max:
-            one.result.records = pieces
+            partition.result.records = pieces
             if aborted:
-                one.result.aborted_transactions = [
+                partition.result.aborted_transactions = [
                     fetch.AbortedTransaction(each.producer_id, each.first_offset)
                     for each in aborted
                 ]
-            one.replica.counters.bytes_out += size
-            one.replica.counters.records_out += next_offset - one.offset
+            partition.replica.counters.bytes_out += size
+            partition.replica.counters.records_out += next_offset - partition.offset
         self._bytes += size
 
 

@@ -96,17 +96,17 @@ def _reading(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> Dire
 
 
 def _produced_topics(request: produce.ProduceRequest) -> list[Resource]:
-    written = topics(one.name or one.topic_id for one in request.topic_data)
+    written = topics(topic.name or topic.topic_id for topic in request.topic_data)
     return [*one_transactional_id(request), *written] if request.transactional_id else written
 
 
 def _fetched_topics(request: fetch.FetchRequest) -> list[Resource]:
-    return topics(one.topic or one.topic_id for one in request.topics)
+    return topics(topic.topic or topic.topic_id for topic in request.topics)
 
 
 def _epoch_topics(request: offset_for_leader_epoch.OffsetForLeaderEpochRequest) -> list[Resource]:
-    return topics(one.topic for one in request.topics)
+    return topics(topic.topic for topic in request.topics)
 
 
 def _topics_by_name(request: Any) -> list[Resource]:
-    return topics(one.name for one in request.topics)
+    return topics(topic.name for topic in request.topics)

@@ -30,7 +30,10 @@ def reject_fetch(request: fetch.FetchRequest, exchange: Exchange) -> None:
     topics = [
         fetch.FetchableTopicResponse(
             topic.topic_id,
-            [fetch.PartitionData(one.partition, _CODE, -1, records=()) for one in topic.partitions],
+            [
+                fetch.PartitionData(partition.partition, _CODE, -1, records=())
+                for partition in topic.partitions
+            ],
             topic.topic,
         )
         for topic in request.topics
@@ -43,7 +46,7 @@ def reject_list_offsets(request: list_offsets.ListOffsetsRequest, exchange: Exch
     result = list_offsets.ListOffsetsPartitionResponse
     topics = [
         list_offsets.ListOffsetsTopicResponse(
-            topic.name, [result(one.partition_index, _CODE) for one in topic.partitions]
+            topic.name, [result(partition.partition_index, _CODE) for partition in topic.partitions]
         )
         for topic in request.topics
     ]
@@ -55,7 +58,7 @@ def reject_epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange:
     result = epoch_ends.EpochEndOffset
     topics = [
         epoch_ends.OffsetForLeaderTopicResult(
-            topic.topic, [result(_CODE, one.partition) for one in topic.partitions]
+            topic.topic, [result(_CODE, partition.partition) for partition in topic.partitions]
         )
         for topic in request.topics
     ]

@@ -60,7 +60,7 @@ _log = structlog.get_logger()
 _TLS_READ_AHEAD_BYTES = 1024 * 1024
 # A group rebalances if these requests are late. Clients send them on a connection of their own.
 _URGENT_KEYS = frozenset(
-    one.API.key for one in (heartbeat, consumer_group_heartbeat, join_group, sync_group)
+    module.API.key for module in (heartbeat, consumer_group_heartbeat, join_group, sync_group)
 )
 # The time that a client gets to read its last responses, if it is still sending requests.
 _LINGER_S = 1.0

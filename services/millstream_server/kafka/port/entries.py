@@ -18,5 +18,5 @@ async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable
     answers: list[T] = []
     for start in range(0, len(entries), _AT_ONCE):
         portion = entries[start : start + _AT_ONCE]
-        answers += await asyncio.gather(*(start_subtask(answer(one)) for one in portion))
+        answers += await asyncio.gather(*(start_subtask(answer(entry)) for entry in portion))
     return answers

@@ -23,7 +23,9 @@ from millstream_server.kafka.sasl.mechanisms import MECHANISMS, Mechanism
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.security.authentication.authenticator import NEEDS_TLS, Authenticator
 
-_OPENING_KEYS = frozenset(one.API.key for one in (api_versions, sasl_handshake, sasl_authenticate))
+_OPENING_KEYS = frozenset(
+    module.API.key for module in (api_versions, sasl_handshake, sasl_authenticate)
+)
 # Limits the responses that a client can leave unread before it has logged in.
 _OPENING_REQUESTS_MAX = 8
 

@@ -93,7 +93,7 @@ def entries(
     def screen(request: Any, screening: Screening) -> None:
         allowed, denied = screening.split(getattr(request, asked), key)
         setattr(request, asked, allowed)
-        screening.add(answered, [result(*one) for one in denied])
+        screening.add(answered, [result(*entry) for entry in denied])
 
     return screen
 
@@ -108,8 +108,8 @@ def partitioned(topic: Callable[..., Any], partition: Callable[..., Any]) -> Res
     return lambda entry, denial: topic(
         name=entry.name,
         partitions=[
-            denial.put_into(partition(partition_index=one.partition_index))
-            for one in entry.partitions
+            denial.put_into(partition(partition_index=requested.partition_index))
+            for requested in entry.partitions
         ],
     )
 

@@ -12,4 +12,8 @@ _OPERATIONS = {
 
 def authorized_operations(access: Access, kind: ResourceType, name: str = "") -> int:
     """Return a bit for each operation that the caller may perform on a resource."""
-    return sum(1 << one for one in _OPERATIONS[kind] if access.permits(kind, name, Operation(one)))
+    return sum(
+        1 << operation
+        for operation in _OPERATIONS[kind]
+        if access.permits(kind, name, Operation(operation))
+    )

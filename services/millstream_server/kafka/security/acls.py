@@ -59,7 +59,7 @@ class Acls:
         if not self._enabled:
             disabled = create_acls.AclCreationResult(_DISABLED, _DISABLED_MESSAGE)
             return create_acls.CreateAclsResponse(results=[disabled] * len(request.creations))
-        parts = [(one, create_acls.AclCreationResult()) for one in request.creations]
+        parts = [(creation, create_acls.AclCreationResult()) for creation in request.creations]
         for chunk in _chunks(parts):
             twin, accepted = pb.CreateAclsRequest(), []
             for creation, result in chunk:
@@ -79,12 +79,14 @@ class Acls:
         if not self._enabled:
             disabled = delete_acls.DeleteAclsFilterResult(_DISABLED, _DISABLED_MESSAGE)
             return delete_acls.DeleteAclsResponse(filter_results=[disabled] * len(request.filters))
-        parts = [(one, delete_acls.DeleteAclsFilterResult()) for one in request.filters]
+        parts = [
+            (acl_filter, delete_acls.DeleteAclsFilterResult()) for acl_filter in request.filters
+        ]
         for chunk in _chunks(parts):
             accepted = []
-            for one, result in chunk:
+            for acl_filter, result in chunk:
                 with errors_into(result):
-                    if (wanted := _filter_of(one)) is not None:
+                    if (wanted := _filter_of(acl_filter)) is not None:
                         accepted.append((wanted, result))
             if accepted:
                 twin = pb.DeleteAclsRequest(filters=[records.acl_message(f) for f, _ in accepted])
@@ -117,12 +119,21 @@ def _acl_of(creation: Any) -> Acl:
     )
 
 
-def _filter_of(one: Any) -> Acl | None:
+def _filter_of(acl_filter: Any) -> Acl | None:
     """Return the gRPC filter, or None if no ACL can match. Raises ServiceError."""
-    kinds = (one.resource_type_filter, one.pattern_type_filter, one.operation, one.permission_type)
+    kinds = (
+        acl_filter.resource_type_filter,
+        acl_filter.pattern_type_filter,
+        acl_filter.operation,
+        acl_filter.permission_type,
+    )
     if min(kinds) < _ANY:
         raise invalid("the filter has an UNKNOWN resource type, pattern type, operation or effect")
-    principal, host, name = one.principal_filter, one.host_filter, one.resource_name_filter
+    principal, host, name = (
+        acl_filter.principal_filter,
+        acl_filter.host_filter,
+        acl_filter.resource_name_filter,
+    )
     # Kafka compares an empty string like any other, but in gRPC it would match every ACL.
     if "" in (principal, host, name):
         return None

@@ -22,7 +22,7 @@ async def describe_credentials(
     with errors_into(response):
         listed = await service.call(SecurityServicer.list_users, pb.ListUsersRequest(), call)
         users = {user.name: user for user in listed.users}
-        counts = Counter(one.name for one in request.users or listed.users)
+        counts = Counter(user.name for user in request.users or listed.users)
         response.results = [_described(name, n, users.get(name)) for name, n in counts.items()]
     return response
 
@@ -32,15 +32,15 @@ async def alter_credentials(
 ) -> alter.AlterUserScramCredentialsResponse:
     """Serve AlterUserScramCredentials. The changes of one user succeed or fail together."""
     twins = {name: pb.AlterUserRequest(name=name) for name in altered_users(request)}
-    one: Any
-    for one in request.deletions:
-        twins[one.name].deleted_mechanisms.append(one.mechanism)
-    for one in request.upsertions:
-        twins[one.name].salted_passwords.add(
-            mechanism=one.mechanism,
-            iterations=max(one.iterations, 0),
-            salt=one.salt,
-            salted_password=one.salted_password,
+    change: Any
+    for change in request.deletions:
+        twins[change.name].deleted_mechanisms.append(change.mechanism)
+    for change in request.upsertions:
+        twins[change.name].salted_passwords.add(
+            mechanism=change.mechanism,
+            iterations=max(change.iterations, 0),
+            salt=change.salt,
+            salted_password=change.salted_password,
         )
     results = []
     for name, twin in twins.items():
@@ -54,7 +54,9 @@ async def alter_credentials(
 
 def altered_users(request: alter.AlterUserScramCredentialsRequest) -> list[str]:
     """Return the distinct users of a request. Each of them gets one result."""
-    names = [one.name for one in request.deletions] + [one.name for one in request.upsertions]
+    names = [deletion.name for deletion in request.deletions] + [
+        upsertion.name for upsertion in request.upsertions
+    ]
     return list(dict.fromkeys(names))
 
 
@@ -70,14 +72,18 @@ def _described(
         result.error_message = "this user has no SCRAM credential"
     else:
         result.credential_infos = [
-            describe.CredentialInfo(one.mechanism, one.iterations) for one in user.credentials
+            describe.CredentialInfo(credential.mechanism, credential.iterations)
+            for credential in user.credentials
         ]
     return result
 
 
 def _rejection_code(twin: pb.AlterUserRequest) -> ErrorCode:
     """Return Kafka's more specific code for a change that the service has found invalid."""
-    mechanisms = [*twin.deleted_mechanisms, *(one.mechanism for one in twin.salted_passwords)]
+    mechanisms = [
+        *twin.deleted_mechanisms,
+        *(salted_password.mechanism for salted_password in twin.salted_passwords),
+    ]
     if not scram.HASH_NAMES.keys() >= set(mechanisms):
         return ErrorCode.UNSUPPORTED_SASL_MECHANISM
     if len(set(mechanisms)) < len(mechanisms):

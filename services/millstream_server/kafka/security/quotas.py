@@ -55,24 +55,24 @@ async def alter_quotas(
 
 
 def _check_types(types: Sequence[str]) -> None:
-    for one in types:
-        if one == "ip":
+    for entity_type in types:
+        if entity_type == "ip":
             raise invalid(
                 "quotas for IP addresses are not supported: set connection_count or request_rate "
                 "for a user or a client id"
             )
-        if one not in _FIELDS:
-            raise invalid(f"the entity type {one[:100]!r} is neither user nor client-id")
+        if entity_type not in _FIELDS:
+            raise invalid(f"the entity type {entity_type[:100]!r} is neither user nor client-id")
     if len(set(types)) < len(types):
         raise invalid("an entity type appears more than once")
 
 
 def _check_filter(components: Sequence[describe.ComponentData]) -> None:
-    _check_types([one.entity_type for one in components])
-    for one in components:
-        if one.match_type not in (_EXACT, _DEFAULT, _ANY):
-            raise invalid(f"there is no match type {one.match_type}")
-        if (one.match_type == _EXACT) != (one.match is not None):
+    _check_types([component.entity_type for component in components])
+    for component in components:
+        if component.match_type not in (_EXACT, _DEFAULT, _ANY):
+            raise invalid(f"there is no match type {component.match_type}")
+        if (component.match_type == _EXACT) != (component.match is not None):
             raise invalid("an exact match needs a name, and the other match types take none")
 
 
@@ -86,22 +86,23 @@ def _matches(request: describe.DescribeClientQuotasRequest, names: dict[str, str
     if request.strict and len(names) != len(request.components):
         return False
     return all(
-        one.entity_type in names and (one.match_type == _ANY or names[one.entity_type] == one.match)
-        for one in request.components
+        component.entity_type in names
+        and (component.match_type == _ANY or names[component.entity_type] == component.match)
+        for component in request.components
     )
 
 
 def _key_of(entry: alter.EntryData) -> frozenset[tuple[str, str | None]]:
-    return frozenset((one.entity_type, one.entity_name) for one in entry.entity)
+    return frozenset((component.entity_type, component.entity_name) for component in entry.entity)
 
 
 def _twin_of(entry: alter.EntryData, validate_only: bool) -> pb.AlterQuotasRequest:
-    _check_types([one.entity_type for one in entry.entity])
+    _check_types([component.entity_type for component in entry.entity])
     twin = pb.AlterQuotasRequest(validate_only=validate_only)
-    for one in entry.entity:
-        if one.entity_name == "":
-            raise invalid(f"the name of the {one.entity_type} is empty")
-        setattr(twin.entity, _FIELDS[one.entity_type], one.entity_name or "")
+    for component in entry.entity:
+        if component.entity_name == "":
+            raise invalid(f"the name of the {component.entity_type} is empty")
+        setattr(twin.entity, _FIELDS[component.entity_type], component.entity_name or "")
     if len({op.key for op in entry.ops}) < len(entry.ops):
         raise invalid("a quota appears more than once")
     twin.set.update({op.key: op.value for op in entry.ops if not op.remove})

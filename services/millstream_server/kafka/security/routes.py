@@ -106,7 +106,7 @@ def _deny_every_user(
 def _deny_every_entity(
     request: alter_client_quotas.AlterClientQuotasRequest, screening: Screening
 ) -> alter_client_quotas.AlterClientQuotasResponse:
-    results = [alter_client_quotas.EntryData(entity=one.entity) for one in request.entries]
+    results = [alter_client_quotas.EntryData(entity=entry.entity) for entry in request.entries]
     return alter_client_quotas.AlterClientQuotasResponse(
         entries=[screening.first.put_into(result) for result in results]
     )

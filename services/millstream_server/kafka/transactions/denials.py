@@ -18,8 +18,8 @@ from millstream_server.runtime.rpc.access import TOPIC, TRANSACTIONAL_ID
 DESCRIBE = entries(
     "transactional_ids",
     "transaction_states",
-    lambda one, denial: undescribed(one, denial.code),
-    lambda one: (TRANSACTIONAL_ID, one),
+    lambda transactional_id, denial: undescribed(transactional_id, denial.code),
+    lambda transactional_id: (TRANSACTIONAL_ID, transactional_id),
 )
 
 

@@ -45,14 +45,14 @@ class Descriptions:
     ) -> describe_transactions.DescribeTransactionsResponse:
         """Serve DescribeTransactions."""
 
-        async def one(transactional_id: str) -> describe_transactions.TransactionState:
+        async def state_of(transactional_id: str) -> describe_transactions.TransactionState:
             try:
                 found = await self._coordinators.describe(transactional_id)
             except ServiceError as error:
                 return undescribed(transactional_id, code_for(error))
             return _described(found, self._plane.image, call.caller.access)
 
-        states = await each(one, dict.fromkeys(request.transactional_ids))
+        states = await each(state_of, dict.fromkeys(request.transactional_ids))
         return describe_transactions.DescribeTransactionsResponse(transaction_states=states)
 
     async def list_own(
@@ -76,10 +76,12 @@ class Descriptions:
             return response
         response.transaction_states = [
             list_transactions.TransactionState(
-                one.transactional_id, one.producer.producer_id, _STATE_NAMES[one.state]
+                transaction.transactional_id,
+                transaction.producer.producer_id,
+                _STATE_NAMES[transaction.state],
             )
-            for one in found
-            if call.caller.access.permits(TRANSACTIONAL_ID, one.transactional_id)
+            for transaction in found
+            if call.caller.access.permits(TRANSACTIONAL_ID, transaction.transactional_id)
         ]
         return response
 
@@ -98,7 +100,7 @@ def owners_listed_by(node_id: int, image: Image, listener: str) -> list[int]:
     owners = {owner_of(image, lease).node_id for lease in image.transaction_shards}
     nodes = listed_nodes(image, listener)
     if controller_id(nodes) == node_id:
-        return sorted(owners - {one.node_id for one in nodes if one.node_id != node_id})
+        return sorted(owners - {node.node_id for node in nodes if node.node_id != node_id})
     return sorted(owners & {node_id})
 
 
@@ -107,7 +109,7 @@ def _filters(
 ) -> pb.ListTransactionsRequest | None:
     """Return None if no transactional id can match. An empty filter would match every id."""
     states = [state for state, name in _STATE_NAMES.items() if name in request.state_filters]
-    producer_ids = [one for one in request.producer_id_filters if one >= 0]
+    producer_ids = [producer_id for producer_id in request.producer_id_filters if producer_id >= 0]
     if (request.state_filters and not states) or (request.producer_id_filters and not producer_ids):
         return None
     return pb.ListTransactionsRequest(
@@ -132,14 +134,14 @@ def _described(
         transaction_start_time_ms=found.start_timestamp_ms if has_started else _NO_TIME,
         producer_id=found.producer.producer_id,
         producer_epoch=found.producer.epoch,
-        topics=[describe_transactions.TopicData(*one) for one in topics.items()],
+        topics=[describe_transactions.TopicData(*topic) for topic in topics.items()],
     )
 
 
 def _partitions(found: pb.Transaction, image: Image, access: Access) -> Iterator[tuple[str, int]]:
     """As in Kafka, a group appears as its partition of ``__consumer_offsets``."""
-    for one in found.partitions:
-        yield one.topic, one.partition
+    for partition in found.partitions:
+        yield partition.topic, partition.partition
     for group_id in found.group_ids:
         shard = image.shard_of_group(group_id)
         if shard is not None and access.permits(GROUP, group_id):

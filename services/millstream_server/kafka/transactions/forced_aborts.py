@@ -80,7 +80,10 @@ class ForcedAborts:
             raise out_of_touch()
         filters = pb.ListTransactionsRequest(producer_ids=[producer.producer_id])
         for found in await self._coordinators.list(filters):
-            if not any((one.topic, one.partition) == (topic, number) for one in found.partitions):
+            if not any(
+                (partition.topic, partition.partition) == (topic, number)
+                for partition in found.partitions
+            ):
                 continue
             line.add({"transactional_id": clipped(found.transactional_id)})
             if found.state == pb.TRANSACTION_STATE_PREPARE_ABORT:
@@ -110,7 +113,7 @@ def markers_response(
         [
             WritableTxnMarkerResult(
                 marker.producer_id,
-                [of_topic(one.name, one.partition_indexes) for one in marker.topics],
+                [of_topic(topic.name, topic.partition_indexes) for topic in marker.topics],
             )
             for marker in request.markers
         ]

@@ -86,14 +86,17 @@ class Producers:
         self, request: AddPartitionsToTxnRequest, call: Call
     ) -> AddPartitionsToTxnResponse:
         """Serve AddPartitionsToTxn, which adds all of its partitions or none."""
-        named = [(one.name, one.partitions) for one in request.v3_and_below_topics]
+        named = [(topic.name, topic.partitions) for topic in request.v3_and_below_topics]
         if lacks_any(self._plane.image, named):
             await self._images.catch_up()
         image = self._plane.image
         wanted = dict.fromkeys((name, number) for name, numbers in named for number in numbers)
-        if problems := {one: code for one in wanted if (code := _problem(image, *one))}:
+        if problems := {
+            partition: code for partition in wanted if (code := _problem(image, *partition))
+        }:
             return partitions_response(
-                request, lambda *one: problems.get(one, ErrorCode.OPERATION_NOT_ATTEMPTED)
+                request,
+                lambda *partition: problems.get(partition, ErrorCode.OPERATION_NOT_ATTEMPTED),
             )
         code = ErrorCode.NONE
         if wanted:  # An empty request must not open a transaction.

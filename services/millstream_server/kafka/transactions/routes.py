@@ -114,7 +114,7 @@ def _initialized(request: init_producer_id.InitProducerIdRequest) -> list[Resour
 def _id_and_topics(request: add_partitions_to_txn.AddPartitionsToTxnRequest) -> list[Resource]:
     return [
         Resource(TRANSACTIONAL_ID, request.v3_and_below_transactional_id),
-        *topics(one.name for one in request.v3_and_below_topics),
+        *topics(topic.name for topic in request.v3_and_below_topics),
     ]
 
 
@@ -123,4 +123,7 @@ def _id_and_group(request: add_offsets_to_txn.AddOffsetsToTxnRequest) -> list[Re
 
 
 def _described_ids(request: describe_transactions.DescribeTransactionsRequest) -> list[Resource]:
-    return [Resource(TRANSACTIONAL_ID, one) for one in dict.fromkeys(request.transactional_ids)]
+    return [
+        Resource(TRANSACTIONAL_ID, transactional_id)
+        for transactional_id in dict.fromkeys(request.transactional_ids)
+    ]

@@ -50,7 +50,7 @@ class _Rule:
             self._pattern = re.compile(pattern, re.ASCII)
         except re.error as error:
             raise ValueError(f"{pattern!r} is not a regular expression: {error}") from None
-        for _, group in (one.groups() for one in _SPECIAL.finditer(replacement)):
+        for _, group in (match.groups() for match in _SPECIAL.finditer(replacement)):
             if group is not None and not (group and int(group) <= self._pattern.groups):
                 raise ValueError(
                     f"${group} is not a group of {pattern!r}; write a dollar sign as \\$"
@@ -67,7 +67,7 @@ class _Rule:
         return ""
 
     def _expand(self, match: re.Match[str]) -> str:
-        text = _SPECIAL.sub(lambda one: one[1] or match[int(one[2])] or "", self._replacement)
+        text = _SPECIAL.sub(lambda found: found[1] or match[int(found[2])] or "", self._replacement)
         return {"L": text.lower(), "U": text.upper()}.get(self._case, text)
 
 

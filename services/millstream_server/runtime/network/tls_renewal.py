@@ -149,4 +149,4 @@ def report_expiry(registry: CollectorRegistry, certificates: Sequence[RenewedLis
         "millstream_certificate_expiry_timestamp_seconds",
         "Expiry of the node's certificate, as Unix time. With several listeners, the earliest.",
         registry=registry,
-    ).set_function(lambda: min(one.expires_at_s for one in certificates))
+    ).set_function(lambda: min(certificate.expires_at_s for certificate in certificates))

@@ -60,7 +60,11 @@ class Audit(Struct, frozen=True):
 
         fields: dict[str, Any] = {"dry_run": bool(getattr(request, "validate_only", False))}
         if self.subject is not None:
-            name = next(one.name or "" for one in resources(request) if one.type is self.subject)
+            name = next(
+                resource.name or ""
+                for resource in resources(request)
+                if resource.type is self.subject
+            )
             fields[self.subject.value] = (
                 topic_name(name) if isinstance(name, bytes) else clipped(name)
             )
@@ -111,10 +115,10 @@ class AuditLine:
     def _completed(self, results: Any) -> None:
         """``results`` are the results for each partition, if the response has any."""
         failures = [
-            f"{getattr(one, 'topic', '') or self._names(one.topic_id)}-{one.partition} "
-            f"{Reason.of_number(one.error)}: {one.message}"
-            for one in results
-            if one.error
+            f"{getattr(result, 'topic', '') or self._names(result.topic_id)}-{result.partition} "
+            f"{Reason.of_number(result.error)}: {result.message}"
+            for result in results
+            if result.error
         ]
         result = "partly refused" if failures else "done"
         if failures and len(failures) == len(results):

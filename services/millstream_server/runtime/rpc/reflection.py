@@ -101,7 +101,9 @@ class Reflection:
         """The file and everything that it imports, each once."""
         found = {file.name: file}
         for name in file.dependency:
-            found.update((one.name, one) for one in self._with_imports(self._files[name]))
+            found.update(
+                (imported.name, imported) for imported in self._with_imports(self._files[name])
+            )
         return list(found.values())
 
 
@@ -164,5 +166,5 @@ def _symbols_within(
         inner = f"{scope}.{message.name}"
         yield inner
         named: list[FieldDescriptorProto] = [*message.field, *message.oneof_decl]  # type: ignore[list-item]
-        yield from (f"{inner}.{one.name}" for one in named)
+        yield from (f"{inner}.{descriptor.name}" for descriptor in named)
         yield from _symbols_within(inner, message.nested_type, message.enum_type)

@@ -200,8 +200,8 @@ class ThreadTeam:
             return
         running = [self._pool.submit(job) for job in jobs]
         wait(running)
-        for one in running:
-            one.result()
+        for future in running:
+            future.result()
 
     def close(self) -> None:
         """Stop the threads."""

@@ -80,11 +80,11 @@ def _check_field(value: Any, field: Any, strict: bool) -> None:
     if field.message_type and field.message_type.GetOptions().map_entry:
         values = list(value.values()) if isinstance(value, dict) else []
         field = field.message_type.fields_by_name["value"]
-    for one in values:
+    for text in values:
         if field.message_type:
-            _check(one, field.message_type, strict)
+            _check(text, field.message_type, strict)
         elif field.type == FieldDescriptor.TYPE_BYTES and not (
-            isinstance(one, str) and _BASE64.fullmatch(one)
+            isinstance(text, str) and _BASE64.fullmatch(text)
         ):
             raise ValueError(f"{field.json_name} must be base64")
 

@@ -86,7 +86,7 @@ class Status(Struct, frozen=True):
 
     def _error(self) -> dict[str, Any]:
         code = "canceled" if self.code is _S.CANCELLED else self.code.name.lower()
-        details = [_detail(one) for one in self.proto.details]
+        details = [_detail(detail) for detail in self.proto.details]
         return {"code": code, "message": self.message, "details": details}
 
 

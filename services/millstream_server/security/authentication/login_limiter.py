@@ -69,7 +69,9 @@ class LoginLimiter:
         buckets = _buckets(attempt)
         if hash((attempt.host, attempt.user)) in self._known:
             buckets = buckets[:1]
-        if all(self._debt_ms(one) <= (one.burst - 1) * one.interval_ms for one in buckets):
+        if all(
+            self._debt_ms(bucket) <= (bucket.burst - 1) * bucket.interval_ms for bucket in buckets
+        ):
             return True
         if self._verified.get(hash(attempt.address)) == hash(attempt):
             return True

@@ -141,7 +141,8 @@ class PasswordLogins:
         credentials = self._plane.image.security.credentials
         if mechanism is None:
             mechanism = min(
-                [one for one in scram.HASH_NAMES if (user, one) in credentials] or scram.HASH_NAMES
+                [offered for offered in scram.HASH_NAMES if (user, offered) in credentials]
+                or scram.HASH_NAMES
             )
         stored = credentials.get((user, mechanism))
         if stored is None:

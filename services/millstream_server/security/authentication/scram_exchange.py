@@ -41,7 +41,7 @@ class ScramExchange:
         signature = hmac.digest(stored.stored_key, message, name)
         if len(proof) != len(signature):
             return None
-        key = bytes(one ^ other for one, other in zip(proof, signature, strict=True))
+        key = bytes(proof_byte ^ other for proof_byte, other in zip(proof, signature, strict=True))
         if not hmac.compare_digest(hashlib.new(name, key).digest(), stored.stored_key):
             return None
         return b"v=" + b64encode(hmac.digest(stored.server_key, message, name))

@@ -144,7 +144,7 @@ class CallAccess(Access):
 
     async def check(self, resources: Sequence[Resource]) -> None:
         """See ``Access``."""
-        doubtful = [one for one in resources if not self._is_allowed(one)]
+        doubtful = [resource for resource in resources if not self._is_allowed(resource)]
         if not doubtful:
             return
         # An ACL or a topic may have just been created through another node.

@@ -6,7 +6,11 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_metadata.security.acl_index import AclIndex, allows
 from millstream_server.runtime.rpc.access import Operation
 
-_OPERATIONS = [pb.AclOperation.ValueType(one) for one in Operation if one is not Operation.NONE]
+_OPERATIONS = [
+    pb.AclOperation.ValueType(operation)
+    for operation in Operation
+    if operation is not Operation.NONE
+]
 _TOPIC, _GROUP = pb.ACL_RESOURCE_TYPE_TOPIC, pb.ACL_RESOURCE_TYPE_GROUP
 
 
@@ -28,10 +32,14 @@ def allowed_permissions(
     """Return the operations that the ACLs allow a principal from a host."""
 
     def on(kind: int, name: str) -> pb.Permissions:
-        return _where(lambda one: allows(index.deciding_rule(principal, host, one, kind, name)))
+        return _where(
+            lambda operation: allows(index.deciding_rule(principal, host, operation, kind, name))
+        )
 
     def on_any(kind: int) -> pb.Permissions:
-        return _where(lambda one: index.rule_allowing_any(principal, host, one, kind) is not None)
+        return _where(
+            lambda operation: index.rule_allowing_any(principal, host, operation, kind) is not None
+        )
 
     return pb.DescribePermissionsResponse(
         cluster=on(pb.ACL_RESOURCE_TYPE_CLUSTER, ""),

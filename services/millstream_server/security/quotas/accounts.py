@@ -56,7 +56,9 @@ class Accounts:
             used = WeakValueDictionary[tuple[str, QuotaEntity], Allowance]()
             for client, account in list(self._accounts.items()):
                 account.use(allowances := self._allowances_of(client))
-                used.update({(quota, one.owner): one for quota, one in allowances.items()})
+                used.update(
+                    {(quota, allowance.owner): allowance for quota, allowance in allowances.items()}
+                )
             self._allowances = used
 
     def of(self, caller: Caller, client_id: str | None = None) -> Account:

@@ -27,7 +27,10 @@ _EXPIRED_TOKEN_MS = 7 * _DAY_MS
 def check_user_change(request: pb.AlterUserRequest) -> None:
     """Raise ServiceError INVALID_REQUEST if the request is invalid."""
     check_user_name(request.name)
-    mechanisms = [*(one.mechanism for one in request.salted_passwords), *request.deleted_mechanisms]
+    mechanisms = [
+        *(salted_password.mechanism for salted_password in request.salted_passwords),
+        *request.deleted_mechanisms,
+    ]
     if bool(request.password) == bool(mechanisms):
         raise _invalid("set either a password, or changes for individual mechanisms")
     if len(request.password.encode()) > PASSWORD_BYTES_MAX or "\0" in request.password:
@@ -39,16 +42,16 @@ def check_user_change(request: pb.AlterUserRequest) -> None:
         )
     if len(set(mechanisms)) < len(mechanisms) or not scram.HASH_NAMES.keys() >= set(mechanisms):
         raise _invalid("each mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512, and appear once")
-    for one in request.salted_passwords:
-        if not scram.ITERATIONS_MIN <= one.iterations <= scram.ITERATIONS_MAX:
+    for salted_password in request.salted_passwords:
+        if not scram.ITERATIONS_MIN <= salted_password.iterations <= scram.ITERATIONS_MAX:
             raise _invalid(
                 f"iterations must be between {scram.ITERATIONS_MIN} and {scram.ITERATIONS_MAX}"
             )
-        if not 0 < len(one.salt) <= _SALT_BYTES_MAX:
+        if not 0 < len(salted_password.salt) <= _SALT_BYTES_MAX:
             raise _invalid(f"the salt must have between 1 and {_SALT_BYTES_MAX} bytes")
         # Kafka accepts other lengths than that of the hash, and the tests of kafka-go rely on it.
         # ``scram.credential_of`` makes such a credential unusable.
-        if not one.salted_password:
+        if not salted_password.salted_password:
             raise _invalid("the salted password is empty")
 
 
@@ -59,16 +62,21 @@ def user_change(
 ) -> ChangeSecurity:
     """``hashed`` has the credentials for the request's password. Raises ServiceError."""
     name, credentials = request.name, dict(hashed)
-    for one in request.salted_passwords:
-        credentials[one.mechanism] = scram.credential_of(
-            one.mechanism, one.iterations, one.salt, one.salted_password
+    for salted_password in request.salted_passwords:
+        credentials[salted_password.mechanism] = scram.credential_of(
+            salted_password.mechanism,
+            salted_password.iterations,
+            salted_password.salt,
+            salted_password.salted_password,
         )
-    if any((name, one) not in state.credentials for one in request.deleted_mechanisms):
+    if any((name, mechanism) not in state.credentials for mechanism in request.deleted_mechanisms):
         raise ServiceError(
             Reason.UNKNOWN_CREDENTIAL, f"user {name!r} has no credential for this mechanism"
         )
     return ChangeSecurity(
-        credentials=[records.credential_record(name, *one) for one in credentials.items()],
+        credentials=[
+            records.credential_record(name, *credential) for credential in credentials.items()
+        ],
         removed_credentials=_credential_keys(name, request.deleted_mechanisms),
     )
 
@@ -114,20 +122,22 @@ def valid_acls(request: pb.CreateAclsRequest) -> list[Acl]:
     """Return the distinct ACLs of a request. Raises ServiceError INVALID_REQUEST."""
     if not 0 < len(request.acls) <= ACLS_PER_REQUEST_MAX:
         raise _invalid(f"a request must have between 1 and {ACLS_PER_REQUEST_MAX} ACLs")
-    return sorted({acls.validated(records.acl_of(one)) for one in request.acls})
+    return sorted({acls.validated(records.acl_of(acl)) for acl in request.acls})
 
 
 def matching_acls(state: SecurityState, filters: Iterable[pb.Acl]) -> list[Acl]:
     """Return the ACLs that match any of the filters. Raises ServiceError INVALID_REQUEST."""
     wanted = {
-        one._replace(host=one.host and acls.checked_host(one.host))
-        for one in map(records.acl_of, filters)
+        acl_filter._replace(host=acl_filter.host and acls.checked_host(acl_filter.host))
+        for acl_filter in map(records.acl_of, filters)
     }
     if len(wanted) > ACLS_PER_REQUEST_MAX:
         raise _invalid(f"a request can have at most {ACLS_PER_REQUEST_MAX} filters")
-    partial = [one for one in wanted if one not in state.acls]
+    partial = [acl for acl in wanted if acl not in state.acls]
     return sorted(
-        acl for acl in state.acls if acl in wanted or any(acls.matches(one, acl) for one in partial)
+        acl
+        for acl in state.acls
+        if acl in wanted or any(acls.matches(acl_filter, acl) for acl_filter in partial)
     )
 
 

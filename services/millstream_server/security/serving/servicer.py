@@ -149,7 +149,9 @@ class SecurityServicer:
     ) -> pb.ListTokensResponse:
         """Return all tokens."""
         tokens = (await self._newest_state()).tokens.values()
-        ordered = sorted(tokens, key=lambda one: (one.user, one.created_at_ms, one.token_id))
+        ordered = sorted(
+            tokens, key=lambda token: (token.user, token.created_at_ms, token.token_id)
+        )
         return pb.ListTokensResponse(tokens=map(records.token_message, ordered))
 
     async def create_acls(
@@ -272,7 +274,7 @@ def _altered_user(request: pb.AlterUserRequest, names: Names) -> dict[str, Any]:
 
 
 def _acl_texts(messages: Any) -> dict[str, Any]:
-    return {"acls": listed(" ".join(str(one).split()) or "all" for one in messages)}
+    return {"acls": listed(" ".join(str(message).split()) or "all" for message in messages)}
 
 
 def _altered_quotas(request: pb.AlterQuotasRequest, names: Names) -> dict[str, Any]:

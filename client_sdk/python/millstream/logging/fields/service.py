@@ -43,7 +43,7 @@ def find_service(given: str | None) -> str:
 
 
 def _from_resource() -> str:
-    pairs = (one.partition("=") for one in os.getenv("OTEL_RESOURCE_ATTRIBUTES", "").split(","))
+    pairs = (pair.partition("=") for pair in os.getenv("OTEL_RESOURCE_ATTRIBUTES", "").split(","))
     attributes = {name.strip(): value for name, _, value in pairs}
     return unquote(attributes.get("service.name", "").strip())
 

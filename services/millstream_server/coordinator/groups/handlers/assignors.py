@@ -54,10 +54,18 @@ def assign_range(
 ) -> dict[str, Partitions]:
     """Consecutive partitions for each member, in the order of instance ids and member ids. If a
     topic cannot be divided evenly, the first members get one more."""
-    owned: dict[str, set[Partition]] = {one.member_id: set() for one in subscribers}
-    ordered = sorted(subscribers, key=lambda one: (one.instance_id or one.member_id, one.member_id))
-    for topic_id in sorted(set().union(*(one.topic_ids for one in subscribers))):
-        sharing = [one.member_id for one in ordered if topic_id in one.topic_ids]
+    owned: dict[str, set[Partition]] = {subscriber.member_id: set() for subscriber in subscribers}
+    ordered = sorted(
+        subscribers,
+        key=lambda subscriber: (
+            subscriber.instance_id or subscriber.member_id,
+            subscriber.member_id,
+        ),
+    )
+    for topic_id in sorted(set().union(*(subscriber.topic_ids for subscriber in subscribers))):
+        sharing = [
+            subscriber.member_id for subscriber in ordered if topic_id in subscriber.topic_ids
+        ]
         share, extra = divmod(topics[topic_id].partition_count, len(sharing))
         begin = 0
         for index, member_id in enumerate(sharing):
@@ -90,25 +98,27 @@ class _Draft:
     def __init__(
         self, subscribers: Collection[Subscriber], topics: Mapping[bytes, TopicInfo]
     ) -> None:
-        self.subscribers = sorted(subscribers, key=lambda one: one.member_id)
-        self.owned: dict[str, set[Partition]] = {one.member_id: set() for one in self.subscribers}
-        self._racks = {one.member_id: one.rack for one in self.subscribers}
+        self.subscribers = sorted(subscribers, key=lambda subscriber: subscriber.member_id)
+        self.owned: dict[str, set[Partition]] = {
+            subscriber.member_id: set() for subscriber in self.subscribers
+        }
+        self._racks = {subscriber.member_id: subscriber.rack for subscriber in self.subscribers}
         self._sharing: dict[bytes, list[str]] = defaultdict(list)
-        for one in self.subscribers:
-            for topic_id in one.topic_ids:
-                self._sharing[topic_id].append(one.member_id)
+        for subscriber in self.subscribers:
+            for topic_id in subscriber.topic_ids:
+                self._sharing[topic_id].append(subscriber.member_id)
         self._topics = {topic_id: topics[topic_id] for topic_id in sorted(self._sharing)}
         self._owner: dict[Partition, str] = {}
 
     def keep_previous(self) -> None:
         """Start with the previous targets, except for partitions that no longer exist or are not
         subscribed."""
-        for one in self.subscribers:
-            for partition in sorted(one.previous):
+        for subscriber in self.subscribers:
+            for partition in sorted(subscriber.previous):
                 topic = self._topics.get(partition[0])
                 fits = topic is not None and partition[1] < topic.partition_count
-                if fits and partition[0] in one.topic_ids and partition not in self._owner:
-                    self._give(partition, one.member_id)
+                if fits and partition[0] in subscriber.topic_ids and partition not in self._owner:
+                    self._give(partition, subscriber.member_id)
 
     def trim_to_quota(self) -> None:
         """Take partitions from members that exceed their fair share, assuming that all members have

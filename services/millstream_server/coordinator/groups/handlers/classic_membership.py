@@ -299,7 +299,7 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
     former = group.classic_members.get(former_id)
     if former is not None and dict(former.protocols).keys() == offered:
         return  # The common case, which avoids a scan of all members for every join.
-    others = [one for key, one in group.classic_members.items() if key != former_id]
+    others = [member for key, member in group.classic_members.items() if key != former_id]
     if others and (shared := shared_protocols(others)).isdisjoint(offered):
         raise ServiceError(
             Reason.INCONSISTENT_GROUP_PROTOCOL,

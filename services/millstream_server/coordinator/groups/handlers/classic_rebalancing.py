@@ -165,8 +165,8 @@ class ClassicRebalancer:
                 return
             _change(group, replace(classic, phase=ClassicPhase.SETTLED), changes)
             self._observer.rebalance_finished(group.group_id, now.monotonic_ms - current.started_ms)
-        for one, held in self._take_held(group, now):
-            assignment = group.classic_assignments.get(one, b"")
+        for waiting_id, held in self._take_held(group, now):
+            assignment = group.classic_assignments.get(waiting_id, b"")
             changes.answer(held, Synced(classic.protocol_type, group.assignor, assignment))
 
     def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
@@ -329,7 +329,9 @@ def joined(group: Group, member_id: str) -> Joined:
     """Return a member's join response for the current generation."""
     classic = classic_of(group)
     told = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
-    members = [(key, one.metadata.instance_id, one.offer(group.assignor)) for key, one in told]
+    members = [
+        (key, member.metadata.instance_id, member.offer(group.assignor)) for key, member in told
+    ]
     return Joined(
         member_id,
         group.group_epoch,
@@ -342,13 +344,15 @@ def joined(group: Group, member_id: str) -> Joined:
 
 def shared_protocols(members: Iterable[ClassicMember]) -> set[str]:
     """Names of the protocols that all members offer. There must be a member."""
-    return set.intersection(*({name for name, _ in one.protocols} for one in members))
+    return set.intersection(*({name for name, _ in member.protocols} for member in members))
 
 
 def chosen_protocol(members: Collection[ClassicMember]) -> str:
     """Return the shared protocol that most members prefer. In a tie, the first by name wins."""
     shared = shared_protocols(members)
-    votes = Counter(next(name for name, _ in one.protocols if name in shared) for one in members)
+    votes = Counter(
+        next(name for name, _ in member.protocols if name in shared) for member in members
+    )
     return min(votes, key=lambda name: (-votes[name], name))
 
 
@@ -357,7 +361,7 @@ def _phase_key(group: Group) -> TimerKey:
 
 
 def _rebalance_timeout_ms(group: Group) -> int:
-    return max(one.metadata.rebalance_timeout_ms for one in group.classic_members.values())
+    return max(member.metadata.rebalance_timeout_ms for member in group.classic_members.values())
 
 
 def _store(

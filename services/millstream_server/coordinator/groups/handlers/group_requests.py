@@ -86,7 +86,7 @@ class GroupRequests:
             )
             for member_id, metadata in sorted(group.members.items())
         ]
-        members += (self._classic_member(group, one) for one in sorted(group.classic_members))
+        members += (self._classic_member(group, member) for member in sorted(group.classic_members))
         assignor = f"classic:{group.assignor}" if group.classic_members else group.assignor
         history = self._rebalancer.history(group_id)
         pending = frozenset(group.pending_offsets.partitions)

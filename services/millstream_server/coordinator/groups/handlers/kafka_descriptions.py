@@ -107,7 +107,7 @@ class KafkaDescriptions:
                 assignment = group.classic_assignments.get(member_id, b"")
         else:
             metadata, topics = group.members[member_id], self._rebalancer.topics
-            matched = (topics.by_id[one].name for one in topics.subscribed(metadata))
+            matched = (topics.by_id[topic_id].name for topic_id in topics.subscribed(metadata))
             subscription = encode_subscription(sorted({*metadata.topics, *matched}))
             assigned = self._by_topic(group.current(member_id).assigned)
             assignment = encode_assignment({topic.name: numbers for topic, numbers in assigned})

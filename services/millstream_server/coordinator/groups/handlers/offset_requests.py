@@ -162,7 +162,9 @@ class OffsetRequests:
         result, group = self.fetch(group_id, wanted), self._state.group(group_id)
         if group is None or wanted is None or not (provisional or group.has_offsets):
             return result
-        added = [(one, CommittedOffset(0)) for one in added_without_offset(group, wanted)]
+        added = [
+            (partition, CommittedOffset(0)) for partition in added_without_offset(group, wanted)
+        ]
         return replace(result, reply=[*result.reply, *added])
 
     def fetch(
@@ -178,7 +180,9 @@ class OffsetRequests:
         if wanted is None:
             # Skip topics that were deleted while the shard had no owner. Their offsets stay until
             # they expire.
-            wanted = sorted(one for one in known if one[0] in self._rebalancer.topics.by_id)
+            wanted = sorted(
+                partition for partition in known if partition[0] in self._rebalancer.topics.by_id
+            )
         found = [(partition, known[partition]) for partition in wanted if partition in known]
         return Result(found, OWNERSHIP_PROOF)
 
@@ -199,7 +203,9 @@ class OffsetRequests:
         """Delete committed offsets, except in topics that members subscribe to. The reply contains
         the ids of the subscribed topics."""
         subscribed = self.subscribed(group)
-        result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
+        result = self._forget(
+            group, [partition for partition in partitions if partition[0] not in subscribed]
+        )
         return Result(subscribed, result.records, divisible=True)
 
     def logs_truncated(self, bounds: Bounds, now: Moment) -> Result[None]:
@@ -213,10 +219,12 @@ class OffsetRequests:
                     self._warn_if_truncated(group.group_id, partition, known, committed)
                     changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
             for partition in bounds.keys() & group.pending_offsets.partitions:
-                for producer_id, one in list(group.pending_offsets.of_partition(partition).items()):
-                    position = after_truncation(one.position, bounds[partition], now.wall_ms)
-                    if position is not one.position:
-                        moved = replace(one, position=position)
+                for producer_id, pending in list(
+                    group.pending_offsets.of_partition(partition).items()
+                ):
+                    position = after_truncation(pending.position, bounds[partition], now.wall_ms)
+                    if position is not pending.position:
+                        moved = replace(pending, position=position)
                         changes.emit(
                             PendingOffsetRecord(group.group_id, *partition, producer_id, moved)
                         )
@@ -226,7 +234,11 @@ class OffsetRequests:
         """Delete the offsets of deleted topics, whose ids are never used again."""
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
-            deleted = [one for one in partitions_with_offsets(group) if one[0] in topic_ids]
+            deleted = [
+                partition
+                for partition in partitions_with_offsets(group)
+                if partition[0] in topic_ids
+            ]
             delete_offsets(group, deleted, changes)
         return changes.result(None, divisible=True)
 
@@ -258,7 +270,7 @@ class OffsetRequests:
                 changes.emit(GroupMetadataRecord(group.group_id, None))
                 self._rebalancer.forget(group.group_id)
         self._beyond_end = {
-            key: one for key, one in self._beyond_end.items() if self._stored(*key) is one
+            key: offset for key, offset in self._beyond_end.items() if self._stored(*key) is offset
         }
         return changes.result(None, divisible=True)
 

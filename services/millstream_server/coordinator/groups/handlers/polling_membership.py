@@ -145,7 +145,11 @@ class PollingMembership:
             # releases them.
             if poll.owned is None:
                 existing = self._rebalancer.topics.by_id
-                taken |= {one for one in before.revoking & session.offered if one[0] in existing}
+                taken |= {
+                    partition
+                    for partition in before.revoking & session.offered
+                    if partition[0] in existing
+                }
             request = HeartbeatRequest(
                 poll.group_id, member_id, poll.member_epoch, taken, poll.topics, poll.topic_pattern
             )
@@ -215,7 +219,11 @@ class PollingMembership:
         if not missing:
             return NO_PARTITIONS
         subscribed = self._rebalancer.topics.subscribed(group.members[member_id])
-        return frozenset(one for one in missing if one[0] not in subscribed or not may_see(one[0]))
+        return frozenset(
+            partition
+            for partition in missing
+            if partition[0] not in subscribed or not may_see(partition[0])
+        )
 
     def _answer(
         self, result: Result[Any], group: Group, member_id: str, assigned: Partitions | None

@@ -243,7 +243,9 @@ class Rebalancer:
         """Start the grace period if the group has provisional offsets. It is long enough for a
         member to process its first records and to commit them."""
         known = known_counts(group)
-        if any(known.get(one, count) < count for one, count in assigned_counts(group).items()):
+        if any(
+            known.get(topic_id, count) < count for topic_id, count in assigned_counts(group).items()
+        ):
             poll_ms = max(member.rebalance_timeout_ms for member in group.members.values())
             due_ms = now.monotonic_ms + poll_ms + self._config.first_commit_grace_ms
             self._sessions.timers.set(_grace_key(group.group_id), due_ms)
@@ -254,7 +256,11 @@ class Rebalancer:
         if metadata is None or not group.members or group.group_epoch > group.target_epoch:
             return  # the next join or target assignment decides
         existing = self.topics.by_id
-        subscribed = [existing[one] for one in sorted(assigned_counts(group)) if one in existing]
+        subscribed = [
+            existing[topic_id]
+            for topic_id in sorted(assigned_counts(group))
+            if topic_id in existing
+        ]
         known_topics = commit_start_of_added(group, subscribed, existing, changes, now, grace=False)
         changes.emit(
             GroupMetadataRecord(group.group_id, replace(metadata, known_topics=known_topics))

@@ -62,7 +62,7 @@ def _received_earlier(
     earlier = [(epoch, some & kept) for epoch, some in current.received_earlier]
     if epoch_moves:
         earlier.append((current.member_epoch, kept.difference(*(some for _, some in earlier))))
-    return tuple(one for one in earlier if one[1])
+    return tuple(entry for entry in earlier if entry[1])
 
 
 def check_member_epoch(

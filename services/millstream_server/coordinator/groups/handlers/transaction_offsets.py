@@ -137,7 +137,9 @@ class TransactionOffsets:
                 partitions = _partitions(commits)
                 if sender.generation == group.current(sender.member_id).member_epoch:
                     # Kafka lets a member commit for partitions outside the group's assignment.
-                    partitions = frozenset(one for one in partitions if one in group.owners)
+                    partitions = frozenset(
+                        partition for partition in partitions if partition in group.owners
+                    )
                 _check_owner(self._group_of(sender), sender, partitions)
         return self._add(joined, commits, {}, now, overwrites=True)
 
@@ -252,13 +254,13 @@ class TransactionOffsets:
             if own is not None and own.transaction_number == joined.number:
                 position = combined(own.position, position)
                 check_range_count(position.ranges, self._offsets.limits)
-        sequence = 1 + max((one.sequence for one in others.values()), default=0)
+        sequence = 1 + max((pending.sequence for pending in others.values()), default=0)
         pending = PendingOffset(joined.number, sequence, rule, position)
         return PendingOffsetRecord(group_id, *partition, producer_id, pending)
 
 
 def _partitions(commits: Sequence[OffsetCommit]) -> Partitions:
-    return frozenset((one.topic_id, one.partition) for one in commits)
+    return frozenset((commit.topic_id, commit.partition) for commit in commits)
 
 
 def _check_owner(group: Group, sender: Sender, partitions: Partitions) -> None:

@@ -91,7 +91,7 @@ def _parse_short(pattern: str) -> _Part | None:
 
 def _single(text: str) -> _Part:
     text = re.sub(r"(?s)\\(.)", lambda escape: escape[0 if escape[1].isascii() else 1], text)
-    rest = re.sub(r"(?s)\\.|\[", lambda one: r"\[" if one[0] == "[" else one[0], text[1:])
+    rest = re.sub(r"(?s)\\.|\[", lambda match: r"\[" if match[0] == "[" else match[0], text[1:])
     return _Part(text, text[0] + rest if text[0] == "[" else text, 1)
 
 

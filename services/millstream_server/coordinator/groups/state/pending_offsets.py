@@ -48,7 +48,8 @@ class PendingOffsets:
         """Return True if a transaction has a pending offset."""
         producer_id, number = transaction
         return any(
-            one.transaction_number == number for one in self.of_producer(producer_id).values()
+            pending.transaction_number == number
+            for pending in self.of_producer(producer_id).values()
         )
 
     def apply(self, partition: Partition, producer_id: int, value: PendingOffset | None) -> None:

@@ -203,7 +203,7 @@ def _encode_classic_member(value: ClassicMember) -> bytes:
 
 def _decode_classic_member(data: bytes) -> ClassicMember:
     value = pb.ClassicMemberValue.FromString(data)
-    protocols = tuple((one.name, one.metadata) for one in value.protocols)
+    protocols = tuple((protocol.name, protocol.metadata) for protocol in value.protocols)
     return ClassicMember(_decode_member(value.metadata), protocols)
 
 
@@ -264,7 +264,8 @@ def _decode_current(data: bytes) -> CurrentAssignment:
         _decode_partitions(value.revoking),
         value.away,
         tuple(
-            (one.member_epoch, _decode_partitions(one.partitions)) for one in value.received_earlier
+            (assignment.member_epoch, _decode_partitions(assignment.partitions))
+            for assignment in value.received_earlier
         ),
     )
 

@@ -76,7 +76,9 @@ class MemberSession(Struct):
 
     def lacking(self, current: CurrentAssignment) -> Partitions:
         """Return the assigned partitions that the member can take, but has not reported."""
-        return frozenset(one for one in current.assigned - self.owned if self.may_see(one[0]))
+        return frozenset(
+            partition for partition in current.assigned - self.owned if self.may_see(partition[0])
+        )
 
     def sent(self, current: CurrentAssignment) -> None:
         """Record that ``current`` was sent to the member."""
