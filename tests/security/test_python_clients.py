@@ -27,7 +27,7 @@ from millstream.compat import confluent
 from millstream.logging import MillstreamHandler
 from millstream.logging.delivery import Delivery
 from millstream.logging.line import Line
-from millstream.logging.trouble import Trouble
+from millstream.logging.problem_reporter import Trouble
 from millstream.testing import Cluster
 from millstream.v1 import security_service_pb2 as pb
 from millstream_server.cli.main import main

@@ -148,7 +148,7 @@ def test_a_throttled_handler_names_the_quota(secured, limit, monkeypatch, caplog
     """The debt comes from another program of the user, so the handler gets no result at all."""
     monkeypatch.setattr(produce_stream, "_QUOTA_NOTICE_S", 0.05)
     monkeypatch.setattr("millstream.logging.shipper._STALL_S", 0.3)
-    monkeypatch.setattr("millstream.logging.trouble._REPEAT_S", 0.1)
+    monkeypatch.setattr("millstream.logging.problem_reporter._REPEAT_S", 0.1)
     token = secured.token("chatty")
     limit(producer_byte_rate=1)
     assert publish(secured.client(token), "chatty") is None

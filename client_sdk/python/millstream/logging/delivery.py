@@ -23,8 +23,8 @@ from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt
 from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
+from millstream.logging.problem_reporter import Trouble
 from millstream.logging.shortening import shorten
-from millstream.logging.trouble import Trouble
 from millstream.record import CODEC_NUMBERS, UnsupportedCodecError
 from millstream.record.compression import require_codec
 

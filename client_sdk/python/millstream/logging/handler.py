@@ -17,10 +17,10 @@ from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
 from millstream.logging.late_lines import LateLines
 from millstream.logging.line import Line
+from millstream.logging.problem_reporter import Trouble, is_writing_to_stderr, write_to_stderr
 from millstream.logging.process_exit import process_exit
 from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream.logging.shortening import shorten
-from millstream.logging.trouble import Trouble, is_writing_to_stderr, write_to_stderr
 from millstream.logging.uncaught import send_uncaught_exceptions
 from millstream.logging.uvicorn_shutdown import is_last_line
 

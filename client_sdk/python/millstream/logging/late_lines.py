@@ -3,8 +3,8 @@
 import threading
 
 from millstream.logging.line import Line
+from millstream.logging.problem_reporter import write_to_stderr
 from millstream.logging.spool import Spool
-from millstream.logging.trouble import write_to_stderr
 
 # Python may have stopped a daemon thread while it held the lock.
 _LOCK_WAIT_S = 0.05

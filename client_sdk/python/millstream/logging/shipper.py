@@ -18,8 +18,8 @@ from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
+from millstream.logging.problem_reporter import Trouble, write_to_stderr
 from millstream.logging.spool import Spool
-from millstream.logging.trouble import Trouble, write_to_stderr
 
 _RETRY_S = 0.25
 _SCAN_S = 5.0

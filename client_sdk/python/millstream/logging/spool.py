@@ -13,6 +13,7 @@ from pathlib import Path
 from millstream._client.clock import Real
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line, encode_entry
+from millstream.logging.problem_reporter import Trouble
 from millstream.logging.spool_folder import (
     FOLDER_NAME,
     SpoolFolder,
@@ -21,7 +22,6 @@ from millstream.logging.spool_folder import (
     is_from_version_0_2,
     is_in_use,
 )
-from millstream.logging.trouble import Trouble
 
 _FILE_BYTES = 1024 * 1024
 _RETRY_S = 1.0

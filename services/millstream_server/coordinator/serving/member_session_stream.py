@@ -28,7 +28,8 @@ from millstream_server.coordinator.groups.state.changes import (
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.serving import hiding, messages
+from millstream_server.coordinator.serving import messages
+from millstream_server.coordinator.serving import topic_visibility as hiding
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits

@@ -18,7 +18,7 @@ from millstream._client.token_callback import SharedCallback
 from millstream.logging import MillstreamHandler
 from millstream.logging.delivery import Delivery
 from millstream.logging.line import Line
-from millstream.logging.trouble import Trouble
+from millstream.logging.problem_reporter import Trouble
 from millstream.transport.header_fields import encode_secret
 
 SECRET = "mst_0123_hunter2"

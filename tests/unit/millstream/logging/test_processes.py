@@ -485,7 +485,7 @@ def test_ctrl_c_is_not_sent_as_an_uncaught_exception(program):
 def test_the_handlers_own_reports_are_not_shipped_if_stderr_is_redirected_to_a_logger(program):
     code = """
         import types
-        from millstream.logging.trouble import write_to_stderr
+        from millstream.logging.problem_reporter import write_to_stderr
 
         sys.stderr = types.SimpleNamespace(write=logging.warning, flush=int)
         write_to_stderr("cannot deliver")

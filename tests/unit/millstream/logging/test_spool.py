@@ -8,8 +8,8 @@ import pytest
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
+from millstream.logging.problem_reporter import Trouble
 from millstream.logging.spool import Spool
-from millstream.logging.trouble import Trouble
 
 LOGS = Destination("logs", ("127.0.0.1:9092",))
 # Written by version 0.2.0.

@@ -11,7 +11,7 @@ from millstream_server.kafka.port.server import KafkaServer
 from millstream_server.kafka.protocol.denials import nothing_to_deny
 from millstream_server.kafka.protocol.messages import end_txn, heartbeat
 from millstream_server.kafka.protocol.route import Route
-from millstream_server.kafka.transactions.overtaking import Overtaking
+from millstream_server.kafka.transactions.pipelining import Overtaking
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient
