@@ -477,8 +477,8 @@ class DirectoryWriter:
     def _report_flushes(self) -> None:
         seconds, self._flush_seconds = self._flush_seconds, []
         if self._observe_flush is not None:
-            for one in seconds:
-                self._observe_flush(one)
+            for duration_s in seconds:
+                self._observe_flush(duration_s)
 
 
 def _complete(part: _LogRound) -> None:

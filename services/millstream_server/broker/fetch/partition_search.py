@@ -10,10 +10,10 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.storage.log.chunks import FileRange, Span
+from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.model.errors import StorageError
 
-# Unless the newest hits come first, a search scans its whole range anyway. Larger spans then mean
+# Unless the newest hits come first, a search scans its whole range anyway. Larger chunks then mean
 # less work for the broker's event loop.
 _FULL_SCAN_FACTOR = 4
 
@@ -52,7 +52,7 @@ class PartitionSearch:
     async def search_span(
         self, request: pb.SearchSpanRequest, caller: Caller
     ) -> pb.SearchSpanResponse:
-        """Scan a span, or divide it if it is too large. Raises ServiceError."""
+        """Scan a chunk, or divide it if it is too large. Raises ServiceError."""
         replica = self._replicas.find(request.topic_id, request.partition)
         end = request.end_offset
         is_readable = end <= self._reader.end_offset(replica, READ_COMMITTED)
@@ -64,7 +64,7 @@ class PartitionSearch:
             request.start_offset = deleted.stop
         response = pb.SearchSpanResponse()
         if request.start_offset < end:
-            bytes_max = self._context.config.search_span_bytes
+            bytes_max = self._context.config.search_chunk_bytes
             if not request.newest_first:
                 bytes_max *= _FULL_SCAN_FACTOR
             found = await self._reader.locate(replica, request.start_offset, end, bytes_max)
@@ -93,11 +93,11 @@ class PartitionSearch:
             aborted = self._reader.aborted(replica, request.start_offset, request.end_offset)
         except StorageError as error:
             raise replica.read_error(error) from None
-        for one in aborted:
+        for transaction in aborted:
             task.aborted.add(
-                producer_id=one.producer_id,
-                first_offset=one.first_offset,
-                marker_offset=one.marker_offset,
+                producer_id=transaction.producer_id,
+                first_offset=transaction.first_offset,
+                marker_offset=transaction.marker_offset,
             )
         result = await self._workers.run(task)
         if result.HasField("response"):
@@ -108,18 +108,20 @@ class PartitionSearch:
         raise ServiceError(Reason.UNAVAILABLE, f"a segment could not be read: {result.unreadable}")
 
 
-def _in_time_range(spans: list[Span], request: pb.SearchSpanRequest) -> list[pb.RemainingSpan]:
-    """Return the spans that the time index does not exclude."""
+def _in_time_range(
+    chunks: list[StoredChunk], request: pb.SearchSpanRequest
+) -> list[pb.RemainingSpan]:
+    """Return the chunks that the time index does not exclude."""
     limits_ms = [request.since_ms] if request.HasField("since_ms") else []
     if request.HasField("after") and not request.newest_first:
         limits_ms.append(request.after.timestamp_ms)
     return [
         pb.RemainingSpan(
-            start_offset=span.start_offset,
-            end_offset=span.end_offset,
-            size_bytes=span.size_bytes,
-            bound_ms=span.newest_ms if request.newest_first else None,
+            start_offset=chunk.start_offset,
+            end_offset=chunk.end_offset,
+            size_bytes=chunk.size_bytes,
+            bound_ms=chunk.newest_ms if request.newest_first else None,
         )
-        for span in spans
-        if span.newest_ms is None or all(span.newest_ms >= one for one in limits_ms)
+        for chunk in chunks
+        if chunk.newest_ms is None or all(chunk.newest_ms >= limit_ms for limit_ms in limits_ms)
     ]

@@ -96,7 +96,7 @@ class BrokerConfig(Struct, frozen=True):
     search_workers: int = 2
     searches_max: int = 32
     # The most stored bytes that a worker scans in one task of a search for the newest hits.
-    search_span_bytes: int = 4 * _MIB
+    search_chunk_bytes: int = 4 * _MIB
     # Memory for the hits of one search that wait for their turn, or for its counts.
     search_memory_bytes: int = 16 * _MIB
     # How long a search waits for a new leader before it reports the partition as failed.

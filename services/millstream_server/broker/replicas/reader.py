@@ -38,7 +38,7 @@ from millstream_server.broker.replicas.runs import (
 )
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
-from millstream_server.storage.log.chunks import FileRange, Span
+from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
@@ -230,7 +230,7 @@ class Reader:
 
     async def locate(
         self, replica: Replica, start_offset: int, end_offset: int, bytes_max: int
-    ) -> FileRange | list[Span]:
+    ) -> FileRange | list[StoredChunk]:
         """Call ``Log.locate`` for offsets below the last stable offset. Raises ServiceError."""
         assert end_offset <= self.end_offset(replica, READ_COMMITTED)
         locate = partial(replica.log.locate, start_offset, end_offset, bytes_max)
@@ -344,7 +344,7 @@ class Reader:
         records is not listed: compaction may have removed its marker too."""
         if not run.aborted:
             return pieces, next_offset, ()
-        begun = (one for one in run.aborted if one.first_offset < next_offset)
+        begun = (aborted for aborted in run.aborted if aborted.first_offset < next_offset)
         return pieces, next_offset, AbortedBatches(begun).transactions_in(run.data)
 
     # Where a read runs

@@ -45,7 +45,10 @@ class Leaders:
 
     def count(self, ranges: Sequence[PartitionRange]) -> int:
         """Return the number of brokers that lead these partitions."""
-        states = (self._routing.image.partition(one.topic_id, one.number) for one in ranges)
+        states = (
+            self._routing.image.partition(partition.topic_id, partition.number)
+            for partition in ranges
+        )
         return len({state.leader_id for state in states if state is not None})
 
     async def log_ranges(
@@ -57,27 +60,28 @@ class Leaders:
         give_up_ms = self._give_up_ms()
         while True:
             by_leader: dict[int, list[PartitionRange]] = {}
-            for one in ranges:
+            for partition in ranges:
                 try:
-                    by_leader.setdefault(self._leader(one), []).append(one)
+                    by_leader.setdefault(self._leader(partition), []).append(partition)
                 except ServiceError as error:
-                    found[one] = _failed(error)
+                    found[partition] = _failed(error)
             calls = [start_subtask(self._ranges_at(*led)) for led in by_leader.items()]
             for results in await asyncio.gather(*calls):
                 found.update(results)
             ranges = [
-                one
-                for one in ranges
-                if found[one].error and self._may_pass(one, Reason.of_number(found[one].error))
+                partition
+                for partition in ranges
+                if found[partition].error
+                and self._may_pass(partition, Reason.of_number(found[partition].error))
             ]
             if not (ranges and wait) or self._context.clock.monotonic_ms() > give_up_ms:
                 return found
             await asyncio.sleep(_RETRY_S)
 
-    async def search_span(
+    async def search_chunk(
         self, partition: PartitionRange, request: pb.SearchSpanRequest
     ) -> pb.SearchSpanResponse:
-        """Search a span. Retries for as long as a failover may take, and then raises
+        """Search a chunk. Retries for as long as a failover may take, and then raises
         ServiceError."""
         give_up_ms, account = None, self._caller.account
         await account.wait((SEARCH_TIME,))
@@ -100,7 +104,7 @@ class Leaders:
     ) -> pb.SearchSpanResponse:
         leader = self._leader(partition)
         if leader == self._routing.node_id:
-            return await self._local.search_span(request, self._caller)
+            return await self._local.search_chunk(request, self._caller)
         method = self._peers.search_stub(self._routing.image, leader).SearchSpan
         timeout_s = self._context.config.forward_timeout_ms / 1000
         call = self._forward(leader, method, request, timeout_s)
@@ -110,8 +114,8 @@ class Leaders:
         self, leader: int, ranges: list[PartitionRange]
     ) -> dict[PartitionRange, pb.LogRange]:
         request = pb.GetLogRangesRequest()
-        for one in ranges:
-            request.partitions.add(topic_id=one.topic_id, partition=one.number)
+        for partition in ranges:
+            request.partitions.add(topic_id=partition.topic_id, partition=partition.number)
         try:
             if leader == self._routing.node_id:
                 response = await self._local.get_log_ranges(request, self._caller)

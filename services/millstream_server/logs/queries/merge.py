@@ -1,9 +1,9 @@
-"""Decides which spans to scan next, and sorts their hits by time. No I/O.
+"""Decides which chunks to scan next, and sorts their hits by time. No I/O.
 
-Timestamps within a partition are not ordered, so every span has a *bound*: none of its records
-sorts before that timestamp. A hit is returned once it sorts before the bounds of all spans that
+Timestamps within a partition are not ordered, so every chunk has a *bound*: none of its records
+sorts before that timestamp. A hit is returned once it sorts before the bounds of all chunks that
 have not been scanned. The time index provides upper bounds, so a search for the newest hits reads
-little. It provides no lower bounds, so a search for the oldest hits first visits every span of its
+little. It provides no lower bounds, so a search for the oldest hits first visits every chunk of its
 time range.
 
 Partitions that were written at the same time all have hits waiting, so each scan asks only for its
@@ -35,16 +35,16 @@ _PLANNED_PART = 3 / 4
 _KEPT_PART = 31 / 32
 
 
-class Span(NamedTuple):
+class Chunk(NamedTuple):
     """Offsets of one range that have yet to be scanned."""
 
-    #: No hit of the span ranks lower.
+    #: No hit of the chunk ranks lower.
     rank: _Rank
     start_offset: int
     end_offset: int
     size_bytes: int
     #: A scan should not stop at fewer hits, even if the search needs fewer. This number doubles
-    #: with each scan, because the next hit by time can be at the far end of the span.
+    #: with each scan, because the next hit by time can be at the far end of the chunk.
     hits_min: int = 0
 
 
@@ -81,8 +81,8 @@ class _Run:
         self.times_ms = array("q", response.hit_times_ms[::-1])
         self.offsets = array("q", [hit.record.offset for hit in hits])
         self.stored_bytes_per_hit = response.searched_bytes // len(hits)
-        #: The span of the hits that were dropped. They sort after the others.
-        self.dropped: Span | None = None
+        #: The chunk of the hits that were dropped. They sort after the others.
+        self.dropped: Chunk | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -100,7 +100,7 @@ class _Run:
             offsets.extend((earlier.start_offset, earlier.end_offset - 1))
             count += earlier.hits_min
         size_bytes = count * self.stored_bytes_per_hit
-        self.dropped = Span(rank, min(offsets), max(offsets) + 1, size_bytes, count)
+        self.dropped = Chunk(rank, min(offsets), max(offsets) + 1, size_bytes, count)
 
 
 class Merge:
@@ -113,25 +113,27 @@ class Merge:
         self._ranges = ranges
         self._sign = -1 if newest_first else 1
         self._memory_bytes = memory_bytes
-        self._waiting: list[Span] = []
-        # The spans that are being scanned, with the memory that their hits may need.
-        self._scanning: dict[Span, int] = {}
+        self._waiting: list[Chunk] = []
+        # The chunks that are being scanned, with the memory that their hits may need.
+        self._scanning: dict[Chunk, int] = {}
         self._runs: list[tuple[_Rank, int, _Run]] = []
         self._run_numbers = count()
         self._held_bytes = 0
-        # The number of spans and runs of each range. A range that failed has no entry.
+        # The number of chunks and runs of each range. A range that failed has no entry.
         self._open = dict.fromkeys(range(len(ranges)), 0)
         # Shares in proportion to the square roots of the sizes need the fewest scans in total.
         self._weights = [math.isqrt(partition.size_bytes) + 1 for partition in ranges]
         self._open_weight = sum(self._weights)
         self.searched_bytes = 0
         self.remaining_bytes = 0
-        for index, one in enumerate(ranges):
-            assert one.end_offset is not None
-            first = -math.inf if one.after is None else self._sign * one.after[0]
-            if newest_first and one.newest_ms is not None:
-                first = max(first, -one.newest_ms)
-            self._add(index, first, one.start_offset, one.end_offset, one.size_bytes)
+        for index, partition in enumerate(ranges):
+            assert partition.end_offset is not None
+            first = -math.inf if partition.after is None else self._sign * partition.after[0]
+            if newest_first and partition.newest_ms is not None:
+                first = max(first, -partition.newest_ms)
+            self._add(
+                index, first, partition.start_offset, partition.end_offset, partition.size_bytes
+            )
 
     @property
     def is_done(self) -> bool:
@@ -144,39 +146,39 @@ class Merge:
         first = min([self._barrier(), *(rank for rank, _, _ in self._runs[:1])])[0]
         return None if math.isinf(first) else self._sign * int(first)
 
-    def range_of(self, span: Span) -> PartitionRange:
-        """Return the range that a span belongs to."""
-        return self._ranges[abs(span.rank[1])]
+    def range_of(self, chunk: Chunk) -> PartitionRange:
+        """Return the range that a chunk belongs to."""
+        return self._ranges[abs(chunk.rank[1])]
 
-    def share_bytes(self, span: Span) -> int:
-        """Return the size of the hits at which the scan of a span should stop."""
-        weight = self._weights[abs(span.rank[1])]
+    def share_bytes(self, chunk: Chunk) -> int:
+        """Return the size of the hits at which the scan of a chunk should stop."""
+        weight = self._weights[abs(chunk.rank[1])]
         share = weight / max(weight, self._open_weight)
         return min(_SHARE_BYTES_MAX, math.ceil(self._memory_bytes * _PLANNED_PART * share))
 
-    def next_span(self) -> Span | None:
-        """Return a span to scan now, if any. Pass it to ``scanned`` or ``failed`` later."""
+    def next_chunk(self) -> Chunk | None:
+        """Return a chunk to scan now, if any. Pass it to ``scanned`` or ``failed`` later."""
         if not self._waiting:
             return None
-        span = self._waiting[0]
-        share_bytes = self.share_bytes(span)
+        chunk = self._waiting[0]
+        share_bytes = self.share_bytes(chunk)
         planned_bytes = self._held_bytes + sum(self._scanning.values()) + share_bytes
-        # While memory is short, scan only the spans that hold back the hits.
-        if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(span):
+        # While memory is short, scan only the chunks that hold back the hits.
+        if planned_bytes > self._memory_bytes * _PLANNED_PART and self._is_ahead(chunk):
             return None
         heapq.heappop(self._waiting)
-        self._scanning[span] = share_bytes
-        return span
+        self._scanning[chunk] = share_bytes
+        return chunk
 
-    def scanned(self, span: Span, response: pb.SearchSpanResponse) -> None:
+    def scanned(self, chunk: Chunk, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
-        index = self._end_scan(span)
+        index = self._end_scan(chunk)
         if index not in self._open:
             return
         self.searched_bytes += response.searched_bytes
-        hits_min = max(span.hits_min, 2 * len(response.hits))
+        hits_min = max(chunk.hits_min, 2 * len(response.hits))
         for rest in response.remaining:
-            first = span.rank[0]
+            first = chunk.rank[0]
             if rest.HasField("bound_ms"):
                 first = max(first, self._sign * rest.bound_ms)
             self._add(index, first, rest.start_offset, rest.end_offset, rest.size_bytes, hits_min)
@@ -189,17 +191,17 @@ class Merge:
             self._drop_last_hits()
         self._close(index)
 
-    def failed(self, span: Span) -> None:
-        """Give up the range of a span that cannot be scanned. Its position stays where it is, so a
+    def failed(self, chunk: Chunk) -> None:
+        """Give up the range of a chunk that cannot be scanned. Its position stays where it is, so a
         later search can continue it."""
-        index = self._end_scan(span)
+        index = self._end_scan(chunk)
         if self._open.pop(index, None) is None:
             return
         self._open_weight -= self._weights[index]
         self.remaining_bytes -= sum(
-            one.size_bytes for one in self._waiting if abs(one.rank[1]) == index
+            other.size_bytes for other in self._waiting if abs(other.rank[1]) == index
         )
-        self._waiting = sorted(one for one in self._waiting if abs(one.rank[1]) != index)
+        self._waiting = sorted(other for other in self._waiting if abs(other.rank[1]) != index)
         self._held_bytes -= sum(run.size_bytes for _, _, run in self._runs if run.index == index)
         self._runs = sorted(entry for entry in self._runs if entry[2].index != index)
 
@@ -226,32 +228,32 @@ class Merge:
                 if count_open:
                     self._ranges[index].skip_to(reached_ms, newest_first=self._sign < 0)
 
-    def _is_ahead(self, span: Span) -> bool:
-        """True if other hits may be returned before this span is needed."""
-        if self._runs and self._runs[0][0] < span.rank:
+    def _is_ahead(self, chunk: Chunk) -> bool:
+        """True if other hits may be returned before this chunk is needed."""
+        if self._runs and self._runs[0][0] < chunk.rank:
             return True
-        return any(other.rank[0] < span.rank[0] for other in self._scanning)
+        return any(other.rank[0] < chunk.rank[0] for other in self._scanning)
 
     def _barrier(self) -> _Rank:
-        """Return the lowest rank that a hit of an unscanned span can have."""
-        spans = [*self._waiting[:1], *self._scanning]
-        return min((span.rank for span in spans), default=(math.inf, 0, 0))
+        """Return the lowest rank that a hit of an unscanned chunk can have."""
+        chunks = [*self._waiting[:1], *self._scanning]
+        return min((chunk.rank for chunk in chunks), default=(math.inf, 0, 0))
 
     def _add(
         self, index: int, first: float, start: int, end: int, size_bytes: int, hits_min: int = 0
     ) -> None:
         offset = start if self._sign > 0 else 1 - end
-        self._push(Span((first, self._sign * index, offset), start, end, size_bytes, hits_min))
+        self._push(Chunk((first, self._sign * index, offset), start, end, size_bytes, hits_min))
         self._open[index] += 1
 
-    def _push(self, span: Span) -> None:
-        heapq.heappush(self._waiting, span)
-        self.remaining_bytes += span.size_bytes
+    def _push(self, chunk: Chunk) -> None:
+        heapq.heappush(self._waiting, chunk)
+        self.remaining_bytes += chunk.size_bytes
 
-    def _end_scan(self, span: Span) -> int:
-        del self._scanning[span]
-        self.remaining_bytes -= span.size_bytes
-        return abs(span.rank[1])
+    def _end_scan(self, chunk: Chunk) -> int:
+        del self._scanning[chunk]
+        self.remaining_bytes -= chunk.size_bytes
+        return abs(chunk.rank[1])
 
     def _drop_last_hits(self) -> None:
         """Free memory. The first hit always stays, so that the search makes progress."""

@@ -123,7 +123,9 @@ class Position:
 
     def add(self, topics: Iterable[TopicState]) -> None:
         """Add a range for each partition that has none yet."""
-        known = {(one.topic_id, one.number) for one in (*self.ranges, *self.withheld)}
+        known = {
+            (partition.topic_id, partition.number) for partition in (*self.ranges, *self.withheld)
+        }
         self.ranges += [
             PartitionRange(topic.name, topic.topic_id, number)
             for topic in topics
@@ -134,8 +136,12 @@ class Position:
 
     def withhold(self, denials: Mapping[str, ServiceError]) -> None:
         """Stop searching the topics with these names."""
-        self.withheld |= {one: denials[one.topic] for one in self.ranges if one.topic in denials}
-        self.ranges = [one for one in self.ranges if one.topic not in denials]
+        self.withheld |= {
+            partition: denials[partition.topic]
+            for partition in self.ranges
+            if partition.topic in denials
+        }
+        self.ranges = [partition for partition in self.ranges if partition.topic not in denials]
 
     def begin_following(self, request: search_pb.SearchRequest) -> None:
         """Finish the search of the stored records.
@@ -146,22 +152,22 @@ class Position:
         """
         self.following = True
         has_limit = request.HasField("limit")
-        for one in (*self.ranges, *self.withheld):
+        for partition in (*self.ranges, *self.withheld):
             if has_limit:
                 # With a cursor, a limit of zero may be the remainder of a larger limit.
-                if one.failure is not None and (request.limit or request.cursor):
-                    one.loss = ServiceError(
-                        one.failure.reason,
+                if partition.failure is not None and (request.limit or request.cursor):
+                    partition.loss = ServiceError(
+                        partition.failure.reason,
                         "its earlier lines are left out, because it was unavailable when the "
                         "search began",
                     )
-                one.finish()
-                if one.end_offset is None:
-                    one.after = self.began_ms, -1
-            elif one.end_offset is not None:
-                one.is_stored = not one.is_done
+                partition.finish()
+                if partition.end_offset is None:
+                    partition.after = self.began_ms, -1
+            elif partition.end_offset is not None:
+                partition.is_stored = not partition.is_done
             elif self.since_ms is not None:
-                one.after = min(self.since_ms, self.began_ms), -1
+                partition.after = min(self.since_ms, self.began_ms), -1
 
     def to_cursor(self, request: search_pb.SearchRequest) -> bytes:
         """Encode the position."""
@@ -173,14 +179,18 @@ class Position:
             began_ms=self.began_ms,
         )
         kept = sorted((*self.ranges, *self.withheld), key=_order) if self.withheld else self.ranges
-        for (name, topic_id), ranges in groupby(kept, lambda one: (one.topic, one.topic_id)):
+        for (name, topic_id), ranges in groupby(
+            kept, lambda partition: (partition.topic, partition.topic_id)
+        ):
             partitions = cursor.topics.add(name=name, topic_id=topic_id).partitions
-            for one in ranges:
-                entry = partitions.add(start_offset=one.start_offset, end_offset=one.end_offset)
-                entry.stored = one.is_stored
-                entry.unavailable = self.following and one.is_unavailable
-                if one.after is not None:
-                    entry.after.timestamp_ms, entry.after.offset = one.after
+            for partition in ranges:
+                entry = partitions.add(
+                    start_offset=partition.start_offset, end_offset=partition.end_offset
+                )
+                entry.stored = partition.is_stored
+                entry.unavailable = self.following and partition.is_unavailable
+                if partition.after is not None:
+                    entry.after.timestamp_ms, entry.after.offset = partition.after
         return cursor.SerializeToString()
 
     @staticmethod
@@ -193,7 +203,7 @@ class Position:
         if sum(len(topic.partitions) + 1 for topic in cursor.topics) > _PARTITIONS_MAX:
             raise _invalid(f"it has more than {_PARTITIONS_MAX} partitions")
         topics = [(topic.name, topic.topic_id) for topic in cursor.topics]
-        if any(one >= following for one, following in pairwise(topics)) or any(
+        if any(previous >= following for previous, following in pairwise(topics)) or any(
             len(name) > NAME_CHARACTERS_MAX or len(topic_id) > _TOPIC_ID_BYTES
             for name, topic_id in topics
         ):
@@ -210,18 +220,18 @@ class Position:
         position.following = cursor.following
         for topic in cursor.topics:
             for number, entry in enumerate(topic.partitions):
-                one = PartitionRange(topic.name, topic.topic_id, number)
-                one.start_offset = entry.start_offset
-                one.end_offset = entry.end_offset if entry.HasField("end_offset") else None
-                one.is_stored, one.is_unavailable = entry.stored, entry.unavailable
+                partition = PartitionRange(topic.name, topic.topic_id, number)
+                partition.start_offset = entry.start_offset
+                partition.end_offset = entry.end_offset if entry.HasField("end_offset") else None
+                partition.is_stored, partition.is_unavailable = entry.stored, entry.unavailable
                 if entry.HasField("after"):
-                    one.after = entry.after.timestamp_ms, entry.after.offset
-                position.ranges.append(one)
+                    partition.after = entry.after.timestamp_ms, entry.after.offset
+                position.ranges.append(partition)
         return position
 
 
-def _order(one: PartitionRange) -> tuple[str, bytes, int]:
-    return one.topic, one.topic_id, one.number
+def _order(partition: PartitionRange) -> tuple[str, bytes, int]:
+    return partition.topic, partition.topic_id, partition.number
 
 
 def _checksum(request: search_pb.SearchRequest) -> int:

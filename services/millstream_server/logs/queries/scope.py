@@ -24,7 +24,7 @@ class Scope:
             raise _invalid("name at least one topic or pattern")
         if len(entries) > ENTRIES_MAX or len(patterns) > _PATTERNS_MAX:
             raise _invalid(f"at most {ENTRIES_MAX} entries, of which {_PATTERNS_MAX} are patterns")
-        self._patterns = {one: _compile(one) for one in patterns}
+        self._patterns = {pattern: _compile(pattern) for pattern in patterns}
         self._any_pattern = _compile(*patterns)
         self._names = set(entries).difference(patterns)
 

@@ -17,7 +17,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
-from millstream_server.logs.queries.merge import Merge, Page, Span
+from millstream_server.logs.queries.merge import Chunk, Merge, Page
 from millstream_server.logs.queries.position import PartitionRange, Position
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.totals import Totals
@@ -84,17 +84,19 @@ class Search:
                     yield response
 
     async def _search_stored(self) -> _Responses:
-        unfinished = [one for one in self._position.ranges if not one.is_done]
-        for one, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
+        unfinished = [partition for partition in self._position.ranges if not partition.is_done]
+        for partition, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
             if found.error:
-                one.fail(_error_in(found))
-            if found.error and (one.end_offset is not None or not found.end_offset):
+                partition.fail(_error_in(found))
+            if found.error and (partition.end_offset is not None or not found.end_offset):
                 continue
-            if one.failure is not None:  # Search the visible records, though there may be more.
-                one.loss = None if self._request.follow else one.failure
-                one.recover()
-            one.extend(found)
-            one.finish_if_before(self._position.since_ms)
+            if (
+                partition.failure is not None
+            ):  # Search the visible records, though there may be more.
+                partition.loss = None if self._request.follow else partition.failure
+                partition.recover()
+            partition.extend(found)
+            partition.finish_if_before(self._position.since_ms)
         async with aclosing(self._round(unfinished, stored=True)) as responses:
             async for response in responses:
                 yield response
@@ -112,33 +114,42 @@ class Search:
             if image is not self._context.cluster.image:
                 image = self._context.cluster.image
                 position.add(self._scope.topics(image))
-            for one, found in (await self._leaders.log_ranges(position.ranges, wait=False)).items():
+            for partition, found in (
+                await self._leaders.log_ranges(position.ranges, wait=False)
+            ).items():
                 if found.error:
-                    one.fail_for_now(_error_in(found), self._now_ms())
+                    partition.fail_for_now(_error_in(found), self._now_ms())
                 else:
-                    one.recover()
-                    one.extend(found)
+                    partition.recover()
+                    partition.extend(found)
             for stored in (True, False):
-                ranges = [one for one in position.ranges if one.is_stored == stored]
+                ranges = [
+                    partition for partition in position.ranges if partition.is_stored == stored
+                ]
                 async with aclosing(self._round(ranges, stored=stored)) as responses:
                     async for response in responses:
                         yield response
             failures = [
-                (one.topic, one.partition, one.error, one.permanent) for one in self._failures()
+                (failure.topic, failure.partition, failure.error, failure.permanent)
+                for failure in self._failures()
             ]
             if failures != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = failures
                 yield self._response()
             # Each loss and each deleted topic has now been reported.
-            position.ranges = [one for one in position.ranges if one.topic_id in image.topics]
-            for one in position.ranges:
-                one.loss = None
+            position.ranges = [
+                partition for partition in position.ranges if partition.topic_id in image.topics
+            ]
+            for partition in position.ranges:
+                partition.loss = None
             await asyncio.sleep(_PAUSE_S + _PAUSE_PER_PARTITION_S * len(position.ranges))
 
     async def _round(self, ranges: Sequence[PartitionRange], *, stored: bool) -> _Responses:
         """Search the ranges that can be searched, as stored records or as new records."""
         self._in_stored = stored
-        ranges = [one for one in ranges if one.failure is None and not one.is_done]
+        ranges = [
+            partition for partition in ranges if partition.failure is None and not partition.is_done
+        ]
         self._earlier_bytes += self._merge.searched_bytes
         scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
         with self._memory.granted(len(ranges)) as memory_bytes:
@@ -149,7 +160,7 @@ class Search:
 
     async def _run_merge(self, scans_max: int) -> _Responses:
         merge = self._merge
-        scans: dict[asyncio.Task[pb.SearchSpanResponse], Span] = {}
+        scans: dict[asyncio.Task[pb.SearchSpanResponse], Chunk] = {}
         if not self._position.following:
             yield self._response()
         gather_ms = min(_PROGRESS_MS, len(self._position.ranges) // _PARTITIONS_PER_GATHER_MS)
@@ -161,8 +172,8 @@ class Search:
                     self._take_result(scans.pop(scan), scan)
                 merge.take(page)
                 needs_hits = len(page.hits) < self._hits_left
-                while needs_hits and len(scans) < scans_max and (span := merge.next_span()):
-                    scans[start_subtask(self._scan(span))] = span
+                while needs_hits and len(scans) < scans_max and (chunk := merge.next_chunk()):
+                    scans[start_subtask(self._scan(chunk))] = chunk
                 due_ms = self._responded_ms + (gather_ms if page.hits else quiet_ms)
                 wait_ms = due_ms - self._now_ms()
                 if page.is_full or wait_ms <= 0 or (page.hits and merge.is_done):
@@ -188,54 +199,55 @@ class Search:
     def _is_backwards(self) -> bool:
         return self._request.newest_first and self._in_stored
 
-    async def _scan(self, span: Span) -> pb.SearchSpanResponse:
-        asked, position, partition = self._request, self._position, self._merge.range_of(span)
+    async def _scan(self, chunk: Chunk) -> pb.SearchSpanResponse:
+        asked, position, partition = self._request, self._position, self._merge.range_of(chunk)
         request = pb.SearchSpanRequest(
             topic_id=partition.topic_id,
             topic=partition.topic,
             partition=partition.number,
-            start_offset=span.start_offset,
-            end_offset=span.end_offset,
+            start_offset=chunk.start_offset,
+            end_offset=chunk.end_offset,
             query=asked.query,
             since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
-            hits_max=min(max(self._hits_left, span.hits_min), _HITS_MAX),
-            bytes_max=self._merge.share_bytes(span),
+            hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
+            bytes_max=self._merge.share_bytes(chunk),
             text=asked.text,
             highlight=asked.highlight,
             count=asked.count if asked.HasField("count") else None,
         )
         if partition.after is not None:
             request.after.timestamp_ms, request.after.offset = partition.after
-        return await self._leaders.search_span(partition, request)
+        return await self._leaders.search_chunk(partition, request)
 
-    def _take_result(self, span: Span, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
-        partition = self._merge.range_of(span)
+    def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
+        partition = self._merge.range_of(chunk)
         try:
             response = scan.result()
         except ServiceError as error:
             partition.fail(error)
-            self._merge.failed(span)
+            self._merge.failed(chunk)
             return
         if response.error:
             partition.loss = _error_in(response)
         self._totals.add(response.counts)
-        self._merge.scanned(span, response)
+        self._merge.scanned(chunk, response)
 
     def _failures(self) -> list[search_pb.SearchFailure]:
         position = self._position
         failures = [
-            _failure_of(one, denial, permanent=False) for one, denial in position.withheld.items()
+            _failure_of(partition, denial, permanent=False)
+            for partition, denial in position.withheld.items()
         ]
         topics = self._context.cluster.image.topics
-        for one in position.ranges:
-            is_deleted = one.topic_id not in topics
-            failure = one.failure if one.is_unavailable or is_deleted else None
+        for partition in position.ranges:
+            is_deleted = partition.topic_id not in topics
+            failure = partition.failure if partition.is_unavailable or is_deleted else None
             if failure is not None:
-                failures.append(_failure_of(one, failure, permanent=is_deleted))
-            if one.loss is not None and (failure is None or position.following):
-                failures.append(_failure_of(one, one.loss, permanent=True))
+                failures.append(_failure_of(partition, failure, permanent=is_deleted))
+            if partition.loss is not None and (failure is None or position.following):
+                failures.append(_failure_of(partition, partition.loss, permanent=True))
         return failures
 
     def _response(
@@ -249,7 +261,9 @@ class Search:
             merge.note_progress()
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
-            partitions_done=sum(one.is_done and not one.loss for one in position.ranges),
+            partitions_done=sum(
+                partition.is_done and not partition.loss for partition in position.ranges
+            ),
             bytes_searched=self._earlier_bytes + merge.searched_bytes,
             bytes_remaining=merge.remaining_bytes,
             reached_ms=None if is_counting or position.following else merge.reached_ms,
@@ -258,8 +272,8 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
-            hints=[one.text for one in self._hints],
-            negated_hints=[one.text for one in self._hints if one.is_negated],
+            hints=[hint.text for hint in self._hints],
+            negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
@@ -270,7 +284,7 @@ class Search:
 def _transaction_hints(ranges: Sequence[PartitionRange]) -> list[str]:
     """Return a hint if open transactions hide records. That is not a failure, because a partition
     with transactional producers has an open transaction most of the time."""
-    hidden = [one for one in ranges if one.has_open_transaction]
+    hidden = [partition for partition in ranges if partition.has_open_transaction]
     if not hidden:
         return []
     where = f"{hidden[0].topic}:{hidden[0].number}"

@@ -80,29 +80,35 @@ class Searching:
             caller.access.allow_resumption()
             _withhold_forbidden(position, scope, caller.access)
         # The client can put any topic id into its cursor.
-        await caller.access.check(topics(one.topic_id for one in position.ranges))
+        await caller.access.check(topics(partition.topic_id for partition in position.ranges))
         image = self._routing.image
         if not request.cursor:
             scope.check(image, principal_text(caller.principal), with_patterns=not request.follow)
             position.add(scope.topics(image))
-        missing = sum(image.partition(one.topic_id, one.number) is None for one in position.ranges)
+        missing = sum(
+            image.partition(partition.topic_id, partition.number) is None
+            for partition in position.ranges
+        )
         if missing > _MISSING_PARTITIONS_MAX:
             raise ServiceError(
                 Reason.INVALID_REQUEST, f"cursor: it has {missing} partitions that do not exist"
             )
-        for one in position.ranges:
-            topic = image.topics.get(one.topic_id)
-            if topic is not None and not (topic.name == one.topic and scope.includes(topic)):
+        for partition in position.ranges:
+            topic = image.topics.get(partition.topic_id)
+            if topic is not None and not (topic.name == partition.topic and scope.includes(topic)):
                 raise ServiceError(Reason.INVALID_REQUEST, "cursor: it names other topics")
 
 
 def _withhold_forbidden(position: Position, scope: Scope, access: Access) -> None:
     """Let a search that follows a pattern continue without the topics that have become forbidden.
     If there are too many to list in every response, they stay, and the call is denied."""
-    forbidden = [one for one in position.ranges if scope.skips(one.topic)]
+    forbidden = [partition for partition in position.ranges if scope.skips(partition.topic)]
     if len(forbidden) > _MISSING_PARTITIONS_MAX:
         return
-    denials = {name: access.denial(TOPIC, name) for name in {one.topic: None for one in forbidden}}
+    denials = {
+        name: access.denial(TOPIC, name)
+        for name in {partition.topic: None for partition in forbidden}
+    }
     position.withhold(
         {
             name: denial

@@ -1,4 +1,4 @@
-"""Adds up the counts of all spans of a search. No I/O."""
+"""Adds up the counts of all chunks of a search. No I/O."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -18,13 +18,13 @@ class Totals:
         self._bytes_left = memory_bytes
 
     def add(self, counts: Iterable[pb.SearchCount]) -> None:
-        """Add the counts of a span. Raises ServiceError if there are too many groups."""
-        for one in counts:
-            bucket_ms = one.bucket_start_ms if one.HasField("bucket_start_ms") else None
-            group = bucket_ms, tuple(one.values)
+        """Add the counts of a chunk. Raises ServiceError if there are too many groups."""
+        for count in counts:
+            bucket_ms = count.bucket_start_ms if count.HasField("bucket_start_ms") else None
+            group = bucket_ms, tuple(count.values)
             if group not in self._counts:
-                self._bytes_left -= one.ByteSize()
-            self._counts[group] += one.count
+                self._bytes_left -= count.ByteSize()
+            self._counts[group] += count.count
         if len(self._counts) > _GROUPS_MAX or self._bytes_left < 0:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
@@ -35,7 +35,9 @@ class Totals:
 
     def pieces(self) -> Iterator[list[pb.SearchCount]]:
         """Yield the sorted counts, in lists that each fit into a response."""
-        groups = sorted(self._counts.items(), key=lambda one: (one[0][0] or 0, -one[1], one[0][1]))
+        groups = sorted(
+            self._counts.items(), key=lambda item: (item[0][0] or 0, -item[1], item[0][1])
+        )
         for start in range(0, len(groups), _GROUPS_PER_RESPONSE):
             yield [
                 pb.SearchCount(values=values, bucket_start_ms=bucket_ms, count=count)

@@ -43,8 +43,8 @@ class AbortedBatches(Generic[A]):
 
     def __init__(self, transactions: Iterable[A]) -> None:
         self._by_producer: dict[int, list[A]] = {}
-        for one in sorted(transactions, key=_FIRST_OFFSET):
-            self._by_producer.setdefault(one.producer_id, []).append(one)
+        for aborted in sorted(transactions, key=_FIRST_OFFSET):
+            self._by_producer.setdefault(aborted.producer_id, []).append(aborted)
 
     def transaction_of(self, header: BatchHeader) -> A | None:
         """Return the aborted transaction that wrote this batch, or None. A marker has none."""
@@ -60,8 +60,8 @@ class AbortedBatches(Generic[A]):
         found: dict[int, A] = {}
         for place in iterate_frames(frames):
             header = parse_header(frames, place.batch_start, place.end)
-            if header.record_count and (one := self.transaction_of(header)) is not None:
-                found[one.first_offset] = one
+            if header.record_count and (aborted := self.transaction_of(header)) is not None:
+                found[aborted.first_offset] = aborted
         return sorted(found.values(), key=_FIRST_OFFSET)
 
     def hidden_in(self, frames: bytes) -> bytes:

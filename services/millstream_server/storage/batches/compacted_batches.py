@@ -143,8 +143,8 @@ class BatchCompactor:
             or (has_rows and header.codec != like.attributes)
         ):
             return False
-        span = header.next_offset - like.base_offset
-        return header.leader_epoch == like.leader_epoch and span <= _OFFSETS_MAX
+        offset_count = header.next_offset - like.base_offset
+        return header.leader_epoch == like.leader_epoch and offset_count <= _OFFSETS_MAX
 
     def _merge(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
         done: list[bytes] = []

@@ -105,12 +105,16 @@ def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> lis
     if header.record_count and not header.is_control:
         records = list(_records(header, columns_of(uncompressed(batch, header), header)))
     parts = []
-    span = header.last_offset_delta + 1
-    for start in range(0, span, _KAFKA_OFFSETS_MAX):
-        end = min(span, start + _KAFKA_OFFSETS_MAX)
+    offset_count = header.last_offset_delta + 1
+    for start in range(0, offset_count, _KAFKA_OFFSETS_MAX):
+        end = min(offset_count, start + _KAFKA_OFFSETS_MAX)
         taken = records
-        if span > _KAFKA_OFFSETS_MAX:
-            taken = [(one[0], one[1] - start, *one[2:]) for one in records if start <= one[1] < end]
+        if offset_count > _KAFKA_OFFSETS_MAX:
+            taken = [
+                (record[0], record[1] - start, *record[2:])
+                for record in records
+                if start <= record[1] < end
+            ]
         codec = header.codec if taken else 0
         attributes, producer_id, epoch, sequence = _transaction(header, start) or (0, -1, -1, -1)
         fields = kafka_batches.KafkaHeader(

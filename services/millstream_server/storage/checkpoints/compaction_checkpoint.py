@@ -44,7 +44,7 @@ class CompactionCheckpoint(Struct, frozen=True):
     ) -> "CompactionCheckpoint":
         """Return the checkpoint that results from another compaction."""
         old = self.tombstones_end(now_ms, retention_ms)
-        rounds = [one for one in self.rounds if one[0] >= old and one[1] <= now_ms]
+        rounds = [entry for entry in self.rounds if entry[0] >= old and entry[1] <= now_ms]
         # Keep every second round. Some tombstones are then retained slightly longer.
         if len(rounds) >= _ROUNDS_MAX:
             rounds = rounds[::2]

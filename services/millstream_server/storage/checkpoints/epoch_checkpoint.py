@@ -93,7 +93,9 @@ class EpochCheckpoint:
                     self._put(name, history)
             if not self._changed:
                 return
-            entries = ",\n".join(f'"{name}": {one}' for name, one in self._histories.items())
+            entries = ",\n".join(
+                f'"{name}": {history}' for name, history in self._histories.items()
+            )
             try:
                 write_checkpoint(self._files, self._path, f"{{{entries}}}".encode())
             except OSError:

@@ -152,7 +152,7 @@ class ProducerSnapshots:
         below ``first``. Raises OSError."""
         write_checkpoint(self._files, self._path(offset), encode_snapshot(snapshot))
         found = list(self._offsets())
-        kept = next((one for one in found if one <= first), None)
+        kept = next((stored for stored in found if stored <= first), None)
         for old in found[_KEPT:]:
             if old != kept:
                 self._files.remove(self._path(old))

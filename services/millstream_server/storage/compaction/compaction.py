@@ -237,7 +237,7 @@ class Compaction:
         if not header.attributes & ATTRIBUTE_TRANSACTIONAL:
             return False
         found = self._aborted().between(header.base_offset, header.next_offset)
-        return any(one.producer_id == header.producer_id for one in found)
+        return any(aborted.producer_id == header.producer_id for aborted in found)
 
     def _keeps_header(self, base_offset: int) -> bool:
         return base_offset in self._producer_batches or base_offset >= self._end_offset

@@ -1,4 +1,4 @@
-"""Divides a range of offsets into *spans* that a search can skip by time or read in one piece."""
+"""Divides a range of offsets into *chunks* that a search can skip by time or read in one piece."""
 
 from contextlib import suppress
 from itertools import pairwise
@@ -12,11 +12,11 @@ from millstream_server.storage.segment.scan import CorruptSegmentError, walk_hea
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
-# Each piece costs a search of the time index, so a large span is divided in several steps.
+# Each piece costs a search of the time index, so a large chunk is divided in several steps.
 _PIECES_MAX = 16
 
 
-class Span(NamedTuple):
+class StoredChunk(NamedTuple):
     """A range of offsets within one segment."""
 
     start_offset: int
@@ -35,13 +35,13 @@ class FileRange(NamedTuple):
     size_bytes: int
 
 
-class SpanFinder:
-    """Locates the spans of one log. Only ``newest_ms`` may run on the event loop."""
+class ChunkFinder:
+    """Locates the chunks of one log. Only ``newest_ms`` may run on the event loop."""
 
     def __init__(self, files: LogFiles) -> None:
         self._files = files
 
-    def locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[Span]:
+    def locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[StoredChunk]:
         """``Log.locate`` documents the result and the errors."""
         files = self._files
         while True:
@@ -65,9 +65,9 @@ class SpanFinder:
             newest_ms = segment_ms if newest_ms is None else max(newest_ms, segment_ms)
         return newest_ms
 
-    def _locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[Span]:
+    def _locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[StoredChunk]:
         files = self._files
-        segments, generation, spans = files.segments.all, files.generation, []
+        segments, generation, chunks = files.segments.all, files.generation, []
         if segments[0].base_offset > start:  # Retention deleted a segment after the range check.
             raise OffsetOutOfRangeError(start, files.start_offset, end)
         for segment in segments:
@@ -82,12 +82,12 @@ class SpanFinder:
             except (CorruptSegmentError, OSError) as error:
                 raise_read_failure(files, segment, low, generation, error)
             size = segment.size * (high - low) // (segment.tail.next_offset - segment.base_offset)
-            spans.append(Span(low, high, size, self._newest_ms(segment)))
-        return spans
+            chunks.append(StoredChunk(low, high, size, self._newest_ms(segment)))
+        return chunks
 
     def _in_segment(
         self, segment: Segment, start: int, end: int, bytes_max: int
-    ) -> FileRange | list[Span]:
+    ) -> FileRange | list[StoredChunk]:
         first, last = segment.position_of(start), segment.position_of(end - 1)
         with segment.store.reading() as file:
             placed = next(walk_headers(file, last, segment.size), None)
@@ -103,7 +103,7 @@ class SpanFinder:
             borders.append(self._border(segment, borders[-1][0], offset))
         borders.append((end, self._newest_ms(segment)))
         return [
-            Span(low, high, size * (high - low) // (end - start), newest_ms)
+            StoredChunk(low, high, size * (high - low) // (end - start), newest_ms)
             for (low, _), (high, newest_ms) in pairwise(borders)
         ]
 

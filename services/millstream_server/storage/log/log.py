@@ -23,7 +23,7 @@ from millstream_server.storage.checkpoints.folder_checkpoints import (
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
 from millstream_server.storage.log.append_times import AppendTimes
-from millstream_server.storage.log.chunks import FileRange, Span, SpanFinder
+from millstream_server.storage.log.chunks import ChunkFinder, FileRange, StoredChunk
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
 from millstream_server.storage.log.log_reader import LogReader
@@ -361,16 +361,18 @@ class Log(LogFiles):
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
         return self._search.find_newest(end_offset)
 
-    def locate(self, start_offset: int, end_offset: int, bytes_max: int) -> FileRange | list[Span]:
+    def locate(
+        self, start_offset: int, end_offset: int, bytes_max: int
+    ) -> FileRange | list[StoredChunk]:
         """Return where a non-empty range of offsets is stored. If it takes more than ``bytes_max``
-        in several batches, or lies in several segments, return smaller spans that cover it instead.
+        in several batches, or lies in several segments, return smaller chunks that cover it instead.
         The thread and errors are as for ``find_offset``."""
-        return SpanFinder(self).locate(start_offset, end_offset, bytes_max)
+        return ChunkFinder(self).locate(start_offset, end_offset, bytes_max)
 
     def newest_ms(self) -> int | None:
         """Return an upper bound for the timestamps of all records, without I/O. Return None if the
         log is empty, or if the timestamps of a segment have not been loaded yet. Any thread."""
-        return SpanFinder(self).newest_ms()
+        return ChunkFinder(self).newest_ms()
 
     # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:

@@ -424,7 +424,7 @@ class LogRecovery:
         for segment in self._segments:
             segment.store.synced_size = segment.store.size
         # Drop the leader epochs that begin above the new log end offset.
-        known = (one for one in self._epochs.entries if one.start_offset <= self._end_offset)
+        known = (entry for entry in self._epochs.entries if entry.start_offset <= self._end_offset)
         self._epochs = EpochHistory(known)
 
     def _write_checkpoints(self) -> bool:

@@ -82,7 +82,9 @@ class TimestampSearch:
 
     def _newest_timestamp_ms(self, segment: Segment) -> int:
         """Return an upper bound for the timestamps of a segment whose timestamps are loaded."""
-        return max(segment.newest_ms(by_append_time=one) for one in self._timestamp_types())
+        return max(
+            segment.newest_ms(by_append_time=by_append) for by_append in self._timestamp_types()
+        )
 
     def _find_in(
         self, segment: Segment, is_active: bool, timestamp_ms: int, end_offset: int
@@ -90,9 +92,9 @@ class TimestampSearch:
         if not is_active:
             segment.load_times(segment.tail.next_offset)
         positions = [
-            segment.position_before_time(timestamp_ms, by_append_time=one)
-            for one in self._timestamp_types()
-            if segment.newest_ms(by_append_time=one) >= timestamp_ms
+            segment.position_before_time(timestamp_ms, by_append_time=by_append)
+            for by_append in self._timestamp_types()
+            if segment.newest_ms(by_append_time=by_append) >= timestamp_ms
         ]
         if not positions:
             return None

@@ -296,25 +296,31 @@ class ProducerTable:
     def before(self, offset: int) -> "ProducerTable":
         """Return the producer state as of an offset, as far as the remembered batches reach
         back."""
-        states = ((producer_id, one.before(offset)) for producer_id, one in self._states.items())
-        return ProducerTable({producer_id: one for producer_id, one in states if one is not None})
+        states = (
+            (producer_id, state.before(offset)) for producer_id, state in self._states.items()
+        )
+        return ProducerTable(
+            {producer_id: state for producer_id, state in states if state is not None}
+        )
 
     def newest(self, count: int) -> "ProducerTable":
         """Return the ``count`` producers that appended most recently, and all producers with an
         open transaction."""
         if len(self._states) <= count:
             return self
-        found = sorted(self._states.items(), key=lambda one: one[1].last_append_ms)
-        with_open = [one for one in found[:-count] if one[1].open is not None]
+        found = sorted(self._states.items(), key=lambda item: item[1].last_append_ms)
+        with_open = [item for item in found[:-count] if item[1].open is not None]
         return ProducerTable(dict(with_open + found[-count:]))
 
     def transactional(self) -> list[ProducerState]:
         """Return the states that have an open transaction or a marker."""
-        return [one for one in self._states.values() if one.open or one.marker is not None]
+        return [state for state in self._states.values() if state.open or state.marker is not None]
 
     def has_marker_from(self, offset: int) -> bool:
         """Return True if any producer has a marker at or above an offset."""
-        return any(one.marker and one.marker.offset >= offset for one in self._states.values())
+        return any(
+            state.marker and state.marker.offset >= offset for state in self._states.values()
+        )
 
     def forget_ended(self, end_offset: int, *, also_open: bool) -> bool:
         """Forget the start of the transactions whose marker is below an offset, and optionally of
@@ -338,7 +344,7 @@ class ProducerTable:
         leader treats an inactive producer as unknown anyway. A producer with an open transaction is
         never removed.
         """
-        newest_ms = max((one.last_append_ms for one in self._states.values()), default=0)
+        newest_ms = max((state.last_append_ms for state in self._states.values()), default=0)
         gone = [
             producer_id
             for producer_id, state in self._states.items()

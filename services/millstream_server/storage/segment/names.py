@@ -51,7 +51,7 @@ def in_use(names: Iterable[SegmentName]) -> tuple[list[SegmentName], list[Segmen
     replaced: list[SegmentName] = []
     end_offset = -1
     # Compaction replaces whole segments, so a replacement begins at or below their base offsets.
-    for name in sorted(names, key=lambda one: (one.base_offset, -one.round)):
+    for name in sorted(names, key=lambda name: (name.base_offset, -name.round)):
         if name.base_offset < end_offset:
             replaced.append(name)
         else:

@@ -1,4 +1,4 @@
-"""Decodes only those records of a batch that lie in a span, and in which a needle was found.
+"""Decodes only those records of a batch that lie in a chunk, and in which a needle was found.
 
 The methods raise the errors of ``millstream.record``, which are ValueErrors.
 """
@@ -168,7 +168,11 @@ class _Strings:
 
     def covering(self, positions: Sequence[int]) -> set[int]:
         place = self._place
-        return {bisect_right(self._ends, one - place.start) for one in positions if one in place}
+        return {
+            bisect_right(self._ends, position - place.start)
+            for position in positions
+            if position in place
+        }
 
     def at(self, index: int) -> bytes | None:
         ends, start = self._ends, self._place.start
@@ -193,7 +197,7 @@ class _LocatedColumns:
 
     def covering(self, positions: Sequence[int]) -> set[int]:
         headers = self._names.covering(positions) | self._contents.covering(positions)
-        with_header = {bisect_right(self._header_ends, one) for one in headers}
+        with_header = {bisect_right(self._header_ends, header) for header in headers}
         return self._values.covering(positions) | self._keys.covering(positions) | with_header
 
     def at(self, index: int) -> Fields:

@@ -31,7 +31,7 @@ class Frames:
         try:
             self._walk()
         except (IndexError, ValueError, struct.error) as error:
-            raise CorruptBatchError(f"batch {len(self.ends)} of the span: {error}") from None
+            raise CorruptBatchError(f"batch {len(self.ends)} of the chunk: {error}") from None
 
     def _walk(self) -> None:
         data, starts, ends, checksum = self.data, self.starts, self.ends, google_crc32c.value

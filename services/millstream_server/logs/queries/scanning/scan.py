@@ -1,7 +1,7 @@
-"""Scans the batches of one span. No I/O.
+"""Scans the batches of one chunk. No I/O.
 
 The scan runs in the direction of the search. It stops early when it has enough hits or has used up
-its time, and then returns the rest of the span.
+its time, and then returns the rest of the chunk.
 """
 
 from bisect import bisect_right
@@ -25,7 +25,7 @@ from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
-# The rest of a span is divided, so that later scans read little more than they need.
+# The rest of a chunk is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
 # The last scan of a piece is a short one, so a piece should be long enough for this many scans.
 _SCANS_PER_PIECE = 3
@@ -47,7 +47,7 @@ def scan(
 ) -> pb.SearchSpanResponse:
     """Scan framed batches, except those of the ``aborted`` transactions. ``log_append_time`` is the
     topic's original timestamp type. Raises CorruptBatchError if the data is corrupt or does not
-    cover the span."""
+    cover the chunk."""
     frames = Frames(data)
     if not frames.ends or not (
         frames.header(0).base_offset <= request.start_offset < frames.header(0).next_offset
@@ -111,14 +111,14 @@ class _Scan:
             if stop is not None:
                 response.remaining.extend(self._rest(index, stop))
                 break
-        rest_bytes = sum(span.size_bytes for span in response.remaining)
+        rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
         self._results.write(response)
         return response
 
     def _batches(self) -> Iterator[tuple[int, list[int] | None]]:
         """Yield the batches that may have hits. For an uncompressed batch, also yield the positions
-        of needles in the span, unless any of its records may match."""
+        of needles in the chunk, unless any of its records may match."""
         frames, direction = self._frames, -1 if self._backwards else 1
         compressed = set(frames.compressed)
         for group in frames.groups(_GROUP_BYTES)[::direction]:
@@ -209,7 +209,7 @@ class _Scan:
         return header.append_timestamp_ms if by_append else header.max_timestamp_ms
 
     def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
-        """Yield the part of the span that is beyond the offset ``stop``, which lies in or next to
+        """Yield the part of the chunk that is beyond the offset ``stop``, which lies in or next to
         the batch ``index``."""
         request, frames = self._request, self._frames
         if self._backwards:
@@ -223,16 +223,16 @@ class _Scan:
         count = min(len(batches), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
         for low, high in pairwise(len(batches) * one // count for one in range(count + 1)):
             piece = batches[low:high]
-            span = pb.RemainingSpan(
+            chunk = pb.RemainingSpan(
                 start_offset=max(start, frames.header(piece[0]).base_offset),
                 end_offset=min(end, frames.header(piece[-1]).next_offset),
                 size_bytes=frames.size_bytes(piece[0], piece[-1]),
             )
-            if span.start_offset >= span.end_offset:
+            if chunk.start_offset >= chunk.end_offset:
                 continue
             if has_bounds and (bound_ms := self._bound_ms(piece, range(start, end))) is not None:
-                span.bound_ms = bound_ms
-            yield span
+                chunk.bound_ms = bound_ms
+            yield chunk
 
     def _bound_ms(self, indexes: range, offsets: range) -> int | None:
         """Return the first timestamp, in the direction of the search, of the records that some

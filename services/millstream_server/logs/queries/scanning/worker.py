@@ -1,4 +1,4 @@
-"""A search worker: the process that reads and scans spans for its broker.
+"""A search worker: the process that reads and scans chunks for its broker.
 
 Its stdin is a socket to the broker. The worker exits when the broker closes that socket or dies.
 """
@@ -22,7 +22,7 @@ _SCAN_S = 0.1
 
 
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
-    """Read and scan a span."""
+    """Read and scan a chunk."""
     begin_s = time.process_time()
     try:
         with open(task.path, "rb") as file:

@@ -99,8 +99,8 @@ class Workers:
         """End the processes. Tasks that have not finished fail."""
         self._is_closed = True
         serving = list(self._serving)
-        for one in serving:
-            one.cancel()
+        for task in serving:
+            task.cancel()
         await asyncio.gather(*serving, return_exceptions=True)
         while not self._queue.empty():
             _fail(self._queue.get_nowait()[1], _stopping())

@@ -38,16 +38,16 @@ class StoredLog:
         self.records, self.batches, self.end = [], [], 0
         for _ in range(batches):
             kind, codec = random.choice(kinds), random.choice(codecs)
-            span = range(self.end, self.end + random.choice((1, 2, 5, 30)))
-            kept = sorted(random.sample(span, (len(span) + 1) // 2))
-            records = random_records(random, kept if kind == "compacted" else span)
+            chunk = range(self.end, self.end + random.choice((1, 2, 5, 30)))
+            kept = sorted(random.sample(chunk, (len(chunk) + 1) // 2))
+            records = random_records(random, kept if kind == "compacted" else chunk)
             if kind == "kafka":
                 self.batches.append(stored_kafka_batch(records, codec=codec))
             else:
-                gaps = span if kind == "compacted" else None
-                self.batches.append(stored_batch(records, span=gaps, codec=codec))
+                gaps = chunk if kind == "compacted" else None
+                self.batches.append(stored_batch(records, chunk=gaps, codec=codec))
             self.records += records
-            self.end = span.stop
+            self.end = chunk.stop
 
     def scan(self, is_late=lambda: False, **fields):
         request = pb.SearchSpanRequest(**{"end_offset": self.end, **ALL, **fields})
@@ -93,13 +93,13 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
         )
         limit = len(hits) + random.choice((7, 999))
         while not merge.is_done and len(hits) < limit:
-            while len(scanning) < 3 and (span := merge.next_span()):
-                one = merge.range_of(span)
+            while len(scanning) < 3 and (chunk := merge.next_chunk()):
+                one = merge.range_of(chunk)
                 response = logs[one.number].scan(
                     lambda: random.random() < 0.03,
                     partition=one.number,
-                    start_offset=span.start_offset,
-                    end_offset=span.end_offset,
+                    start_offset=chunk.start_offset,
+                    end_offset=chunk.end_offset,
                     query=query.text,
                     since_ms=since_ms,
                     until_ms=until_ms,
@@ -107,7 +107,7 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
                     after=one.after and {"timestamp_ms": one.after[0], "offset": one.after[1]},
                     hits_max=random.choice((1, 5, 999)),
                 )
-                scanning.append((span, response))
+                scanning.append((chunk, response))
             if scanning:
                 merge.scanned(*scanning.pop(random.randrange(len(scanning))))
             merge.take(page := Page(random.randint(1, 5), random.choice((1, 1 << 20))))

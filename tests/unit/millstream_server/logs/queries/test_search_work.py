@@ -48,7 +48,7 @@ class CountingLeaders:
             for partition, times_ms in zip(ranges, self.partitions, strict=True)
         }
 
-    async def search_span(self, partition, request):
+    async def search_chunk(self, partition, request):
         covering = [
             batch
             for header, batch in self._batches[partition.number]

@@ -29,7 +29,7 @@ from tests.fakes.search_reference import random_query, random_records, record_of
 from tests.fakes.waiting import LIMIT_S, until
 
 SMALL = with_config(
-    search_span_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100
+    search_chunk_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100
 )
 KEPT = {"retention_ms": "-1", "segment_bytes": "65536"}
 
@@ -145,7 +145,7 @@ async def test_the_time_index_limits_what_is_read(node):
 
 @pytest.mark.parametrize("newest_first", [False, True])
 async def test_since_is_inclusive_and_until_is_exclusive_at_every_record(node, newest_first):
-    """Some of the records are the last of a batch, a span, a segment or the log."""
+    """Some of the records are the last of a batch, a chunk, a segment or the log."""
     await node.lead("logs", **KEPT)
     await publish(node, lines(*[b"x" * 5000] * 30), per_batch=2)
     assert len(node.replica("logs").log.segments.all) > 2
@@ -200,7 +200,9 @@ async def test_a_newest_first_search_begins_with_the_partition_that_has_the_newe
 
 
 async def test_a_compacted_topic_yields_only_its_remaining_records(start_broker):
-    node = await start_broker(config=with_config(search_span_bytes=8192, compaction_interval_ms=20))
+    node = await start_broker(
+        config=with_config(search_chunk_bytes=8192, compaction_interval_ms=20)
+    )
     await node.lead("logs", cleanup_policy="compact", min_cleanable_dirty_ratio="0", **KEPT)
     records = [(n, NOW_MS + n, b"%d" % (n % 300), b"hit " * 50, []) for n in range(2000)]
     await publish(node, records)
