@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from random import Random
 
@@ -13,6 +13,7 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
@@ -30,6 +31,7 @@ from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.counters import BrokerCounters
+from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.read_pool import ReadPool
@@ -43,6 +45,8 @@ from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.logs.queries.context import SearchContext
+from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.logs.queries.service import Searching
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
@@ -59,7 +63,7 @@ _log = structlog.get_logger()
 # File descriptors reserved for other files: two for each sync thread, and some spares.
 _RESERVED_DESCRIPTORS = 40
 # How often the image is checked while waiting for a change in it.
-_LOOK_S = 0.1
+_POLL_S = 0.1
 ExecutorFactory = Callable[[str], Executor]
 # The action for operators if the node epoch cannot be written to disk, by error reason.
 _ACTIONS = {Reason.DISK_FULL: "free up disk space; the node then resumes automatically"}
@@ -115,11 +119,16 @@ class BrokerApp:
             let_threads_run if executor is None else lambda: None,
             clock,
         )
+        self._search_workers = Workers(config.search_workers)
+        self._disk: Disk | None = None
+        # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
+        # the remaining steps after a failure, because such a shutdown must not be marked as clean.
+        self._shutdown_steps: list[Callable[[], Awaitable[None]]] = []
         self._executors: list[Executor] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._unsubscribe: list[Unsubscribe] = []
         # The error of the last attempt to record the node epoch.
-        self._epoch_trouble = ""
+        self._epoch_error = ""
 
     # Lifecycle
 
@@ -137,6 +146,7 @@ class BrokerApp:
             self._soon.add,
             observe_flush=self.counters.flushes.observe,
         )
+        self._shutdown_steps.append(self._wait_for_writer)
 
     def _thread(self, name: str) -> Executor:
         make = self._executor
@@ -161,10 +171,10 @@ class BrokerApp:
 
     def rejection_reason(self) -> str:
         """Return why appends are rejected for lack of space, or an empty string if they are not."""
-        return self.replicas.context.disk.rejection_reason if hasattr(self, "replicas") else ""
+        return "" if self._disk is None else self._disk.rejection_reason
 
     def _disk_refuses(self) -> bool:
-        return hasattr(self, "replicas") and self.replicas.context.disk.refuses
+        return self._disk is not None and self._disk.refuses
 
     async def _record_epoch(self, epoch: int) -> None:
         """Record the node epoch on disk before anything is served in it (invariant 7, unclean
@@ -172,15 +182,15 @@ class BrokerApp:
         try:
             await run_job(self._upkeep_thread, partial(self.directory.record_node_epoch, epoch))
         except StorageError as error:
-            if str(error) != self._epoch_trouble:
-                self._epoch_trouble = str(error)
+            if str(error) != self._epoch_error:
+                self._epoch_error = str(error)
                 _log.error(
                     "cannot store the node epoch, so the broker serves no partitions",
                     reason=str(error),
                     action=_ACTIONS.get(error.reason, "repair the disk, then restart the node"),
                 )
             raise ServiceError(error.reason, str(error)) from None
-        self._epoch_trouble = ""
+        self._epoch_error = ""
 
     def attach(self, cluster: NodePlane) -> None:
         """Give the broker its view of the cluster."""
@@ -224,18 +234,32 @@ class BrokerApp:
         self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
-        self._searching = Searching(self.replicas, routing, self._peers)
         self._servicer = BrokerServicer(
             self.replicas,
             self.appender,
             Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
             Subscribing(self.replicas, routing, self._peers),
-            self._searching,
+            Searching(self._search_context(routing)),
             self.offsets,
             self.path,
         )
         self._usage = OwnUsage(self.replicas)
         self._metrics.attach(self.replicas, self.path)
+        self._disk = context.disk
+        self._shutdown_steps.append(self._drain)
+
+    def _search_context(self, routing: Routing) -> SearchContext:
+        config = self._config
+        return SearchContext(
+            self._clock,
+            routing,
+            PartitionSearch(self.replicas, self._search_workers),
+            self._peers.search_stub,
+            searches_max=config.searches_max,
+            memory_bytes=config.search_memory_bytes,
+            failover_ms=config.search_failover_ms,
+            forward_timeout_ms=config.forward_timeout_ms,
+        )
 
     def _leader_stub(self, node_id: int) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
         return self._peers.replication_stub(self._cluster.image, node_id)
@@ -309,7 +333,7 @@ class BrokerApp:
         if left:
             _log.info(reason, partition_count=left, limit_ms=timeout_ms)
         while left and self._clock.monotonic_ms() < deadline_ms:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             if self._cluster.image is not image:
                 image = self._cluster.image
                 left = count(image, node_id)
@@ -319,12 +343,8 @@ class BrokerApp:
         """Shut down without losing data. This rejects new appends, completes pending ones, moves
         leaderships away, flushes the logs and marks the shutdown as clean. It may be called at any
         stage of startup."""
-        if hasattr(self, "replicas"):
-            await self._drain()
-        if hasattr(self, "writer"):
-            idle = asyncio.Event()
-            self.writer.when_idle(idle.set)
-            await idle.wait()
+        for step in reversed(self._shutdown_steps):
+            await step()
         await self._peers.close()
         if self._executors:
             await run_job(self._upkeep_thread, self.directory.close)
@@ -332,13 +352,17 @@ class BrokerApp:
 
     async def end_threads(self) -> None:
         """Stop the threads and the search workers, which perform disk I/O."""
-        if hasattr(self, "replicas"):
-            await self._searching.close()
+        await self._search_workers.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []
         if self._team is not None:
             self._team.close()
+
+    async def _wait_for_writer(self) -> None:
+        idle = asyncio.Event()
+        self.writer.when_idle(idle.set)
+        await idle.wait()
 
     async def _drain(self) -> None:
         self.appender.close()

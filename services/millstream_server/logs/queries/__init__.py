@@ -1,6 +1,7 @@
 """`Search`: finds and counts records where they are stored.
 
-The broker that receives the call runs a ``Search`` (``running``). It asks the leaders to scan chunks
-of offsets (``leaders``, ``partition_search``), and merges their hits by time (``merge``). A leader
-passes each chunk to a worker process (``scanning``), which evaluates the query (``query``).
+The broker that receives the call admits it (``service``) and runs it (``search``). It asks the
+leaders to scan *chunks*, which are ranges of offsets (``leaders``), and merges their hits by time
+(``merge``). A leader passes each chunk to a worker process (``scanning``), which evaluates the
+query (``language``). ``context`` declares what this package needs from the broker.
 """

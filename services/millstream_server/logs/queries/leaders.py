@@ -6,11 +6,8 @@ from typing import Any, TypeVar
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.fetch.partition_search import PartitionSearch
-from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.broker.forwarding.routing import Routing
-from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.position import PartitionRange
 from millstream_server.runtime.rpc.account import SEARCH_TIME
 from millstream_server.runtime.rpc.callers import Caller
@@ -28,20 +25,11 @@ _RANGES_TIMEOUT_S = 2.0
 class Leaders:
     """Makes the calls of one search."""
 
-    def __init__(
-        self,
-        context: BrokerContext,
-        routing: Routing,
-        peers: Peers,
-        local: PartitionSearch,
-        caller: Caller,
-    ) -> None:
+    def __init__(self, context: SearchContext, caller: Caller) -> None:
         self._context = context
-        self._routing = routing
-        self._peers = peers
-        self._local = local
+        self._routing = context.routing
         self._caller = caller
-        self._failover_ms = context.config.search_failover_ms
+        self._failover_ms = context.failover_ms
 
     def count(self, ranges: Sequence[PartitionRange]) -> int:
         """Return the number of brokers that lead these partitions."""
@@ -57,7 +45,7 @@ class Leaders:
         """Return the readable offsets or the error of each partition. With ``wait``, retry the
         errors for as long as a failover may take."""
         found: dict[PartitionRange, pb.LogRange] = {}
-        give_up_ms = self._give_up_ms()
+        deadline_ms = self._deadline_ms()
         while True:
             by_leader: dict[int, list[PartitionRange]] = {}
             for partition in ranges:
@@ -72,9 +60,9 @@ class Leaders:
                 partition
                 for partition in ranges
                 if found[partition].error
-                and self._may_pass(partition, Reason.of_number(found[partition].error))
+                and self._is_retriable(partition, Reason.of_number(found[partition].error))
             ]
-            if not (ranges and wait) or self._context.clock.monotonic_ms() > give_up_ms:
+            if not (ranges and wait) or self._context.clock.monotonic_ms() > deadline_ms:
                 return found
             await asyncio.sleep(_RETRY_S)
 
@@ -83,7 +71,7 @@ class Leaders:
     ) -> pb.SearchSpanResponse:
         """Search a chunk. Retries for as long as a failover may take, and then raises
         ServiceError."""
-        give_up_ms, account = None, self._caller.account
+        deadline_ms, account = None, self._caller.account
         await account.wait((SEARCH_TIME,))
         while True:
             try:
@@ -91,11 +79,11 @@ class Leaders:
                 account.charge(SEARCH_TIME, response.worker_us / 1e6)
                 return response
             except ServiceError as error:
-                give_up_ms = give_up_ms or self._give_up_ms()
-                is_late = self._context.clock.monotonic_ms() > give_up_ms
+                deadline_ms = deadline_ms or self._deadline_ms()
+                is_late = self._context.clock.monotonic_ms() > deadline_ms
                 if is_late:  # The other partitions of a lost broker need not wait as long again.
-                    self._failover_ms = self._context.config.search_failover_ms // 10
-                if is_late or not self._may_pass(partition, error.reason):
+                    self._failover_ms = self._context.failover_ms // 10
+                if is_late or not self._is_retriable(partition, error.reason):
                     raise
             await asyncio.sleep(_RETRY_S)
 
@@ -104,9 +92,9 @@ class Leaders:
     ) -> pb.SearchSpanResponse:
         leader = self._leader(partition)
         if leader == self._routing.node_id:
-            return await self._local.search_chunk(request, self._caller)
-        method = self._peers.search_stub(self._routing.image, leader).SearchSpan
-        timeout_s = self._context.config.forward_timeout_ms / 1000
+            return await self._context.local.search_span(request, self._caller)
+        method = self._context.stub(self._routing.image, leader).SearchSpan
+        timeout_s = self._context.forward_timeout_ms / 1000
         call = self._forward(leader, method, request, timeout_s)
         return await unless_fenced(call, leader, lambda: self._routing.image)
 
@@ -118,9 +106,9 @@ class Leaders:
             request.partitions.add(topic_id=partition.topic_id, partition=partition.number)
         try:
             if leader == self._routing.node_id:
-                response = await self._local.get_log_ranges(request, self._caller)
+                response = await self._context.local.get_log_ranges(request, self._caller)
             else:
-                method = self._peers.search_stub(self._routing.image, leader).GetLogRanges
+                method = self._context.stub(self._routing.image, leader).GetLogRanges
                 response = await self._forward(leader, method, request, _RANGES_TIMEOUT_S)
         except ServiceError as error:
             return dict.fromkeys(ranges, _failed(error))
@@ -143,11 +131,11 @@ class Leaders:
             raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
         return self._routing.leader(topic, partition.number)
 
-    def _may_pass(self, partition: PartitionRange, reason: Reason) -> bool:
+    def _is_retriable(self, partition: PartitionRange, reason: Reason) -> bool:
         exists = self._routing.image.partition(partition.topic_id, partition.number) is not None
         return exists and reason not in _FINAL
 
-    def _give_up_ms(self) -> int:
+    def _deadline_ms(self) -> int:
         return self._context.clock.monotonic_ms() + self._failover_ms
 
 

@@ -13,7 +13,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
@@ -48,7 +48,7 @@ class Search:
 
     def __init__(
         self,
-        context: BrokerContext,
+        context: SearchContext,
         leaders: Leaders,
         memory: MergeMemory,
         request: search_pb.SearchRequest,
@@ -64,7 +64,7 @@ class Search:
         self._scope = scope
         self._position = position
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
-        self._totals = Totals(context.config.search_memory_bytes)
+        self._totals = Totals(context.memory_bytes)
         self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
@@ -111,8 +111,8 @@ class Search:
         image: Image | None = None
         reported = None
         while True:
-            if image is not self._context.cluster.image:
-                image = self._context.cluster.image
+            if image is not self._context.routing.image:
+                image = self._context.routing.image
                 position.add(self._scope.topics(image))
             for partition, found in (
                 await self._leaders.log_ranges(position.ranges, wait=False)
@@ -240,7 +240,7 @@ class Search:
             _failure_of(partition, denial, permanent=False)
             for partition, denial in position.withheld.items()
         ]
-        topics = self._context.cluster.image.topics
+        topics = self._context.routing.image.topics
         for partition in position.ranges:
             is_deleted = partition.topic_id not in topics
             failure = partition.failure if partition.is_unavailable or is_deleted else None

@@ -7,15 +7,11 @@ from collections.abc import AsyncGenerator
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.fetch.partition_search import PartitionSearch
-from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.broker.forwarding.routing import Routing
-from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory
 from millstream_server.logs.queries.position import Position
 from millstream_server.logs.queries.request import check_query, starting_position
-from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.search import Search
 from millstream_server.runtime.rpc.access import TOPIC, Access, topics
@@ -31,13 +27,11 @@ _MISSING_PARTITIONS_MAX = 5000
 class Searching:
     """The searches of one broker."""
 
-    def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
-        self._context = replicas.context
-        self._routing = routing
-        self._peers = peers
-        self._workers = Workers(self._context.config.search_workers)
-        self.partitions = PartitionSearch(replicas, self._workers)
-        self._memory = MergeMemory(self._context.config.search_memory_bytes)
+    def __init__(self, context: SearchContext) -> None:
+        self._context = context
+        self._routing = context.routing
+        self.partitions = context.local
+        self._memory = MergeMemory(context.memory_bytes)
         self._running = 0
 
     async def search(
@@ -45,7 +39,7 @@ class Searching:
     ) -> AsyncGenerator[pb.SearchResponse, None]:
         """Yield the responses of a search. Raises ServiceError."""
         context = self._context
-        if self._running >= context.config.searches_max:
+        if self._running >= context.searches_max:
             raise ServiceError(
                 Reason.THROTTLED,
                 f"this broker already runs {self._running} searches (search.max.concurrent)",
@@ -57,17 +51,13 @@ class Searching:
             hints = check_query(request.query)
             position = starting_position(request, context.clock.wall_ms())
             await self._select_topics(request, scope, position, caller)
-            leaders = Leaders(context, self._routing, self._peers, self.partitions, caller)
+            leaders = Leaders(context, caller)
             search = Search(context, leaders, self._memory, request, scope, position, hints)
             async with contextlib.aclosing(search.responses()) as responses:
                 async for response in responses:
                     yield response
         finally:
             self._running -= 1
-
-    async def close(self) -> None:
-        """Stop the workers."""
-        await self._workers.close()
 
     async def _select_topics(
         self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller

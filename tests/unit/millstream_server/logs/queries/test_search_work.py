@@ -64,8 +64,8 @@ def responses_of(leaders, memory_bytes, **fields):
     """Start a search whose clock stands still, so that it never responds just to be prompt."""
     context = SimpleNamespace(
         clock=SimpleNamespace(monotonic_ms=lambda: 0),
-        config=SimpleNamespace(search_memory_bytes=memory_bytes),
-        cluster=SimpleNamespace(image=SimpleNamespace(topics={b"id": None})),
+        memory_bytes=memory_bytes,
+        routing=SimpleNamespace(image=SimpleNamespace(topics={b"id": None})),
     )
     position = Position(None, None, 0)
     numbers = range(len(leaders.partitions))
