@@ -112,7 +112,7 @@ class LogRange(_message.Message):
     end_offset: _builtins.int
     """The last stable offset. With an error it may be too low, and it is zero if this broker is not the leader."""
     size_bytes: _builtins.int
-    """The size of the log."""
+    """The size of the log on the leader's disk."""
     error: _errors_pb2.ErrorReason.ValueType
     """Unspecified on success."""
     message: _builtins.str
@@ -170,7 +170,7 @@ Global___HitPosition: _TypeAlias = HitPosition  # noqa: Y015
 
 @_typing.final
 class SearchSpanRequest(_message.Message):
-    """A span to search."""
+    """A chunk to search."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -259,7 +259,7 @@ Global___SearchSpanRequest: _TypeAlias = SearchSpanRequest  # noqa: Y015
 
 @_typing.final
 class SearchSpanResponse(_message.Message):
-    """The result for a span."""
+    """The result for a chunk."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -334,7 +334,7 @@ class RemainingSpan(_message.Message):
     size_bytes: _builtins.int
     """An estimate of its stored size."""
     bound_ms: _builtins.int
-    """No record of the span sorts before this timestamp, in the direction of the search. Unset: not known."""
+    """No record of the chunk sorts before this timestamp, in the direction of the search. Unset: not known."""
     def __init__(
         self,
         *,
@@ -360,44 +360,70 @@ class ScanTask(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     REQUEST_FIELD_NUMBER: _builtins.int
+    SEGMENT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def request(self) -> Global___SearchSpanRequest:
+        """The chunk."""
+
+    @_builtins.property
+    def segment(self) -> Global___SegmentSource:
+        """In a segment on the broker's disk."""
+
+    def __init__(
+        self,
+        *,
+        request: Global___SearchSpanRequest | None = ...,
+        segment: Global___SegmentSource | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment"]  # noqa: Y015
+    _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_source) -> _WhichOneofReturnType_source | None: ...
+
+Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+
+@_typing.final
+class SegmentSource(_message.Message):
+    """The batches of a chunk in a segment file."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
     PATH_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     LOG_APPEND_TIME_FIELD_NUMBER: _builtins.int
     ABORTED_FIELD_NUMBER: _builtins.int
     path: _builtins.bytes
-    """The segment file that contains the span, as the operating system names it."""
+    """The segment file that contains the chunk, as the operating system names it."""
     position: _builtins.int
-    """The position of the batch that contains the span's first offset."""
+    """The position of the batch that contains the chunk's first offset."""
     size_bytes: _builtins.int
-    """The number of bytes from there to the end of the batch that contains the span's last offset."""
+    """The number of bytes from there to the end of the batch that contains the chunk's last offset."""
     log_append_time: _builtins.bool
     """True if the topic's original message.timestamp.type is LogAppendTime."""
     @_builtins.property
-    def request(self) -> Global___SearchSpanRequest:
-        """The span."""
-
-    @_builtins.property
     def aborted(self) -> _containers.RepeatedCompositeFieldContainer[Global___SkippedTransaction]:
-        """The aborted transactions that overlap the span. Their batches are skipped."""
+        """The aborted transactions that overlap the chunk. Their batches are skipped."""
 
     def __init__(
         self,
         *,
-        request: Global___SearchSpanRequest | None = ...,
         path: _builtins.bytes = ...,
         position: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
         log_append_time: _builtins.bool = ...,
         aborted: _abc.Iterable[Global___SkippedTransaction] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "log_append_time", b"log_append_time", "path", b"path", "position", b"position", "request", b"request", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aborted", b"aborted", "log_append_time", b"log_append_time", "path", b"path", "position", b"position", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+Global___SegmentSource: _TypeAlias = SegmentSource  # noqa: Y015
 
 @_typing.final
 class SkippedTransaction(_message.Message):
@@ -438,7 +464,7 @@ class ScanResult(_message.Message):
     RESPONSE_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
-    """Why the file did not contain the expected batches. It may have been deleted, compacted or corrupted."""
+    """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
     @_builtins.property
     def response(self) -> Global___SearchSpanResponse:
         """The result of the scan."""

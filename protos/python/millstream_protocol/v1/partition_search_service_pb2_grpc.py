@@ -28,6 +28,8 @@ if _version_not_supported:
 class PartitionSearchServiceStub(object):
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     def __init__(self, channel):
@@ -51,6 +53,8 @@ class PartitionSearchServiceStub(object):
 class PartitionSearchServiceServicer(object):
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     def GetLogRanges(self, request, context):
@@ -61,7 +65,7 @@ class PartitionSearchServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def SearchSpan(self, request, context):
-        """Does a bounded amount of work on a span of offsets. It returns the hits of the part that it scanned, and the rest as new spans.
+        """Does a bounded amount of work on a chunk of offsets. It returns the hits of the part that it scanned, and the rest as new chunks.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -91,6 +95,8 @@ def add_PartitionSearchServiceServicer_to_server(servicer, server):
 class PartitionSearchService(object):
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     @staticmethod

@@ -29,6 +29,8 @@ GRPC_VERSION: str
 class PartitionSearchServiceStub:
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     @_typing.overload
@@ -38,23 +40,27 @@ class PartitionSearchServiceStub:
     GetLogRanges: _grpc.UnaryUnaryMultiCallable[_partition_search_service_pb2.GetLogRangesRequest, _partition_search_service_pb2.GetLogRangesResponse]
     """Returns the readable offsets of partitions that this broker leads."""
     SearchSpan: _grpc.UnaryUnaryMultiCallable[_partition_search_service_pb2.SearchSpanRequest, _partition_search_service_pb2.SearchSpanResponse]
-    """Does a bounded amount of work on a span of offsets. It returns the hits of the part that it scanned, and the rest as new spans."""
+    """Does a bounded amount of work on a chunk of offsets. It returns the hits of the part that it scanned, and the rest as new chunks."""
 
 @_typing.type_check_only
 class PartitionSearchServiceAsyncStub(PartitionSearchServiceStub):
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetLogRanges: _aio.UnaryUnaryMultiCallable[_partition_search_service_pb2.GetLogRangesRequest, _partition_search_service_pb2.GetLogRangesResponse]  # type: ignore[assignment]
     """Returns the readable offsets of partitions that this broker leads."""
     SearchSpan: _aio.UnaryUnaryMultiCallable[_partition_search_service_pb2.SearchSpanRequest, _partition_search_service_pb2.SearchSpanResponse]  # type: ignore[assignment]
-    """Does a bounded amount of work on a span of offsets. It returns the hits of the part that it scanned, and the rest as new spans."""
+    """Does a bounded amount of work on a chunk of offsets. It returns the hits of the part that it scanned, and the rest as new chunks."""
 
 class PartitionSearchServiceServicer(metaclass=_abc_1.ABCMeta):
     """Served by every broker, to other brokers of the cluster only. The calls keep no state, and refer to records only by offset. The
     broker that runs a search can therefore repeat a failed call on a new leader.
+
+    A chunk is a range of offsets in one partition. The names that released nodes depend on call it a span.
     """
 
     @_abc_1.abstractmethod
@@ -71,6 +77,6 @@ class PartitionSearchServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _partition_search_service_pb2.SearchSpanRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_partition_search_service_pb2.SearchSpanResponse, _abc.Awaitable[_partition_search_service_pb2.SearchSpanResponse]]:
-        """Does a bounded amount of work on a span of offsets. It returns the hits of the part that it scanned, and the rest as new spans."""
+        """Does a bounded amount of work on a chunk of offsets. It returns the hits of the part that it scanned, and the rest as new chunks."""
 
 def add_PartitionSearchServiceServicer_to_server(servicer: PartitionSearchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -36,10 +36,8 @@ class PartitionSearch:
             found = response.ranges.add()
             try:
                 replica = self._replicas.find(wanted.topic_id, wanted.partition)
-                found.start_offset, found.size_bytes = (
-                    replica.log.start_offset,
-                    replica.log.size_bytes,
-                )
+                found.start_offset = replica.log.start_offset
+                found.size_bytes = replica.log.size_bytes
                 found.end_offset = self._reader.end_offset(replica, READ_COMMITTED)
                 latest_offset = self._reader.latest_offset(replica, READ_UNCOMMITTED)
                 found.has_open_transaction = found.end_offset < latest_offset
@@ -82,8 +80,7 @@ class PartitionSearch:
     async def _scan(
         self, replica: Replica, request: pb.SearchSpanRequest, found: FileRange
     ) -> pb.SearchSpanResponse:
-        task = pb.ScanTask(
-            request=request,
+        source = pb.SegmentSource(
             path=os.fsencode(os.path.abspath(found.path)),  # noqa: ASYNC240 - does no I/O
             position=found.position,
             size_bytes=found.size_bytes,
@@ -94,12 +91,12 @@ class PartitionSearch:
         except StorageError as error:
             raise replica.read_error(error) from None
         for transaction in aborted:
-            task.aborted.add(
+            source.aborted.add(
                 producer_id=transaction.producer_id,
                 first_offset=transaction.first_offset,
                 marker_offset=transaction.marker_offset,
             )
-        result = await self._workers.run(task)
+        result = await self._workers.run(pb.ScanTask(request=request, segment=source))
         if result.HasField("response"):
             self._context.counters.searched_bytes += result.response.searched_bytes
             return result.response

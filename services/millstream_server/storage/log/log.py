@@ -365,7 +365,7 @@ class Log(LogFiles):
         self, start_offset: int, end_offset: int, bytes_max: int
     ) -> FileRange | list[StoredChunk]:
         """Return where a non-empty range of offsets is stored. If it takes more than ``bytes_max``
-        in several batches, or lies in several segments, return smaller chunks that cover it instead.
+        in several batches, or lies in several segments, return smaller chunks that cover it.
         The thread and errors are as for ``find_offset``."""
         return ChunkFinder(self).locate(start_offset, end_offset, bytes_max)
 

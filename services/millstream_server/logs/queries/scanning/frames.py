@@ -70,7 +70,3 @@ class Frames:
             groups.append(range(first, last + 1))
             first = last + 1
         return groups
-
-    def size_bytes(self, first: int, last: int) -> int:
-        """Return the size of the frames from ``first`` to ``last``, inclusive."""
-        return self.ends[last] - (self.ends[first - 1] if first else 0)

@@ -9,7 +9,9 @@ import time
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.scanning.source import RecordSource
 from millstream_server.logs.queries.scanning.worker_wire import LENGTH
 from millstream_server.runtime.system.memory import (
     collect_garbage_rarely,
@@ -21,19 +23,24 @@ from millstream_server.runtime.system.platform import prefer_as_oom_victim
 _SCAN_S = 0.1
 
 
+def _open_source(task: pb.ScanTask) -> RecordSource:
+    """Open the source that a task describes. Raises OSError and CorruptBatchError."""
+    segment = task.segment
+    with open(segment.path, "rb") as file:
+        file.seek(segment.position)
+        data = file.read(segment.size_bytes)
+    return BatchSource(data, log_append_time=segment.log_append_time, aborted=segment.aborted)
+
+
 def run_task(task: pb.ScanTask) -> pb.ScanResult:
     """Read and scan a chunk."""
     begin_s = time.process_time()
     try:
-        with open(task.path, "rb") as file:
-            file.seek(task.position)
-            data = file.read(task.size_bytes)
+        source = _open_source(task)
         wall_s, cpu_s = time.monotonic() + _SCAN_S, time.process_time() + _SCAN_S
         response = scan(
-            data,
+            source,
             task.request,
-            log_append_time=task.log_append_time,
-            aborted=task.aborted,
             # The wall clock is cheaper to read, and passes the limit first.
             is_late=lambda: time.monotonic() > wall_s and time.process_time() > cpu_s,
         )

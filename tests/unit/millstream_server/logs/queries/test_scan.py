@@ -12,8 +12,8 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.merge import Merge, Page
 from millstream_server.logs.queries.position import PartitionRange
-from millstream_server.logs.queries.scanning import needles
-from millstream_server.logs.queries.scanning import scan as scanning
+from millstream_server.logs.queries.scanning import batch_source, needles
+from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
@@ -30,7 +30,7 @@ def _small_groups(monkeypatch):
     """The short logs of these tests must consist of several groups of batches, and their frequent
     needles must not turn the prefilter off."""
     monkeypatch.setattr(needles, "_DENSE_BYTES", 10)
-    monkeypatch.setattr(scanning, "_GROUP_BYTES", 2000)
+    monkeypatch.setattr(batch_source, "_GROUP_BYTES", 2000)
 
 
 class StoredLog:
@@ -38,16 +38,16 @@ class StoredLog:
         self.records, self.batches, self.end = [], [], 0
         for _ in range(batches):
             kind, codec = random.choice(kinds), random.choice(codecs)
-            chunk = range(self.end, self.end + random.choice((1, 2, 5, 30)))
-            kept = sorted(random.sample(chunk, (len(chunk) + 1) // 2))
-            records = random_records(random, kept if kind == "compacted" else chunk)
+            offsets = range(self.end, self.end + random.choice((1, 2, 5, 30)))
+            kept = sorted(random.sample(offsets, (len(offsets) + 1) // 2))
+            records = random_records(random, kept if kind == "compacted" else offsets)
             if kind == "kafka":
                 self.batches.append(stored_kafka_batch(records, codec=codec))
             else:
-                gaps = chunk if kind == "compacted" else None
-                self.batches.append(stored_batch(records, chunk=gaps, codec=codec))
+                gaps = offsets if kind == "compacted" else None
+                self.batches.append(stored_batch(records, span=gaps, codec=codec))
             self.records += records
-            self.end = chunk.stop
+            self.end = offsets.stop
 
     def scan(self, is_late=lambda: False, **fields):
         request = pb.SearchSpanRequest(**{"end_offset": self.end, **ALL, **fields})
@@ -58,7 +58,7 @@ class StoredLog:
             for batch, header in zip(self.batches, headers, strict=True)
             if header.next_offset > start and header.base_offset < end
         ]
-        return scan(framed(*covering), request, log_append_time=False, is_late=is_late)
+        return scan(BatchSource(framed(*covering)), request, is_late=is_late)
 
 
 @pytest.mark.parametrize("codec", CODEC_NUMBERS)
@@ -130,7 +130,7 @@ def test_a_payload_that_splits_a_column_into_several_fields_is_searched():
     batch = build_batch(payload, record_count=5, base_timestamp_ms=1, max_timestamp_ms=1)
     request = pb.SearchSpanRequest(end_offset=5, query="needle", **ALL)
     data = framed(placed_like(batch, parse_header(batch)))
-    [hit] = scan(data, request, log_append_time=False, is_late=bool).hits
+    [hit] = scan(BatchSource(data), request, is_late=bool).hits
     assert (hit.record.offset, hit.record.value) == (2, b"needle")
 
 
@@ -144,7 +144,7 @@ def test_kafka_records_keep_their_timestamps_whatever_the_size_of_their_numbers(
     ]
     request = pb.SearchSpanRequest(end_offset=len(records), **ALL)
     data = framed(stored_kafka_batch(records))
-    hits = scan(data, request, log_append_time=False, is_late=bool).hits
+    hits = scan(BatchSource(data), request, is_late=bool).hits
     assert sorted(map(record_of, hits)) == records
 
 
@@ -172,7 +172,7 @@ def test_corruption_is_detected_even_where_it_hides_no_hit(position):
     batch[position] ^= 1
     request = pb.SearchSpanRequest(end_offset=log.end, query="absent", **ALL)
     with pytest.raises(CorruptBatchError):
-        scan(framed(bytes(batch)), request, log_append_time=False, is_late=bool)
+        scan(BatchSource(framed(bytes(batch))), request, is_late=bool)
 
 
 def test_a_batch_that_cannot_be_decoded_is_reported_and_the_others_are_searched():
@@ -194,7 +194,7 @@ def test_a_hit_that_fits_into_no_response_is_reported_and_the_others_are_returne
     records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
     data = framed(stored_batch(records, codec=CODEC_NUMBERS["zstd"]))
     request = pb.SearchSpanRequest(end_offset=3, **ALL)
-    response = scan(data, request, log_append_time=False, is_late=lambda: False)
+    response = scan(BatchSource(data), request, is_late=lambda: False)
     assert [hit.record.offset for hit in response.hits] == [0, 2]
     assert response.error == errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
     assert "offset 1" in response.message
@@ -209,7 +209,7 @@ def scan_nested(depth, query):
     line = b'{"x":' + b"[" * depth + b'"inner"' + b"]" * depth + b',"level":"error"}'
     data = framed(stored_batch([(0, NOW_MS, None, line, [])]))
     request = pb.SearchSpanRequest(end_offset=1, query=query, **ALL)
-    return scan(data, request, log_append_time=False, is_late=bool)
+    return scan(BatchSource(data), request, is_late=bool)
 
 
 def test_a_deeply_nested_line_is_found_by_its_fields():

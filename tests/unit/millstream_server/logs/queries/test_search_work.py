@@ -13,6 +13,7 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.memory import MergeMemory
 from millstream_server.logs.queries.position import PartitionRange, Position
+from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.logs.queries.search import Search
 from millstream_server.storage.batches import kafka_records
@@ -55,7 +56,7 @@ class CountingLeaders:
             if header.next_offset > request.start_offset and header.base_offset < request.end_offset
         ]
         data = framed(*covering)
-        response = scan(data, request, log_append_time=False, is_late=lambda: self._late)
+        response = scan(BatchSource(data), request, is_late=lambda: self._late)
         self.work.update(scans=1, hits=len(response.hits))
         return response
 

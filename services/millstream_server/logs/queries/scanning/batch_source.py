@@ -1,0 +1,135 @@
+"""Reads the records of a scan from framed batches, as a segment stores them. No I/O."""
+
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import repeat
+
+from millstream.record import BatchHeader
+from millstream_server.logs.queries.scanning.candidates import BatchRecords, batch_records
+from millstream_server.logs.queries.scanning.frames import Frames
+from millstream_server.logs.queries.scanning.source import Block, Decode, Selection
+from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
+from millstream_server.storage.batches.kafka_batches import RECORDS_AT
+from millstream_server.storage.batches.payloads import uncompressed
+from millstream_server.storage.batches.timestamp_types import has_append_time
+
+# Each search for needles passes over its data several times, so that data should fit in the cache.
+_GROUP_BYTES = 512 * 1024
+
+
+class BatchSource:
+    """A ``RecordSource`` whose blocks are batches. It hides markers and aborted batches."""
+
+    def __init__(
+        self, data: bytes, *, log_append_time: bool = False, aborted: Iterable[Aborted] = ()
+    ) -> None:
+        """``log_append_time`` is the topic's original timestamp type. Raises CorruptBatchError."""
+        self._frames = Frames(data)
+        self._log_append_time = log_append_time
+        self._aborted = AbortedBatches(aborted)
+        self.block_count = len(self._frames.ends)
+        # The index and the records of the batch that was decoded last.
+        self._current: tuple[int, BatchRecords] | None = None
+
+    def offsets(self, indexes: range) -> range:
+        """Return the offsets of some batches."""
+        header = self._frames.header
+        return range(header(indexes[0]).base_offset, header(indexes[-1]).next_offset)
+
+    def size_bytes(self, indexes: range) -> int:
+        """Return the size of some batches, with their frames."""
+        ends = self._frames.ends
+        return ends[indexes[-1]] - (ends[indexes.start - 1] if indexes.start else 0)
+
+    def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
+        """Yield the batches that are compressed, or in which needles occur."""
+        for index, positions in self._batches(selection):
+            header = self._frames.header(index)
+            yield index, partial(self._decode, index, header, positions, selection)
+
+    def bound_ms(
+        self, indexes: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
+    ) -> int | None:
+        """Return the first timestamp of some batches. Their headers have only upper bounds, so a
+        lower bound needs the records."""
+        first, times_ms = max if backwards else min, []
+        for index in indexes:
+            header, records = self._frames.header(index), None
+            if self._current is not None and self._current[0] == index:
+                records = self._current[1]
+            elif is_late():
+                return None
+            if not self._has_lines(header):
+                continue
+            newest_ms, by_append = self._newest(header)
+            if by_append or (backwards and not records):
+                times_ms.append(newest_ms)
+                continue
+            try:
+                if records is None:
+                    payload = uncompressed(self._frames.batch(index), header)
+                    records = batch_records(memoryview(payload), header)
+                if deltas_ms := records.time_deltas_ms(offsets):
+                    times_ms.append(min(newest_ms, header.base_timestamp_ms + first(deltas_ms)))
+            except ValueError:  # The scan of this batch will report the error.
+                return None
+        return first(times_ms, default=None)
+
+    def _batches(self, selection: Selection) -> Iterator[tuple[int, list[int] | None]]:
+        """Yield the batches that may have hits. For an uncompressed batch, also yield the positions
+        of needles in the chunk, unless any of its records may match."""
+        frames, direction = self._frames, -1 if selection.backwards else 1
+        compressed = set(frames.compressed)
+        for group in frames.groups(_GROUP_BYTES)[::direction]:
+            start, end = frames.starts[group[0]], frames.ends[group[-1]]
+            positions = None
+            if not compressed.issuperset(group):
+                positions = selection.prefilter.positions_in(frames.view[start:end])
+            if positions is None:
+                yield from zip(group[::direction], repeat(None))
+                continue
+            found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
+            for position in positions:
+                index = bisect_right(frames.ends, start + position)
+                found.setdefault(index, []).append(start + position)
+            yield from sorted(found.items(), reverse=selection.backwards)
+
+    def _decode(
+        self, index: int, header: BatchHeader, positions: list[int] | None, selection: Selection
+    ) -> Block | None:
+        newest_ms, by_append = self._newest(header)
+        if newest_ms < selection.since_ms or not self._has_lines(header):
+            return None
+        frames = self._frames
+        if header.codec:
+            payload = memoryview(uncompressed(frames.batch(index), header))
+            positions = selection.prefilter.positions_in(payload)
+        else:
+            start = frames.starts[index] + header.payload_start
+            start += RECORDS_AT if header.is_kafka else 0
+            payload = frames.view[start : frames.ends[index]]
+            positions = positions and [found - start for found in positions if found >= start]
+        if positions == []:
+            return None
+        records = batch_records(payload, header)
+        self._current = index, records
+        return Block(
+            header.base_offset,
+            header.base_timestamp_ms,
+            newest_ms,
+            by_append,
+            header.leader_epoch,
+            header.record_count,
+            records.candidates(selection.offsets, positions, backwards=selection.backwards),
+        )
+
+    def _has_lines(self, header: BatchHeader) -> bool:
+        if header.is_control or not header.record_count:
+            return False
+        return self._aborted.transaction_of(header) is None
+
+    def _newest(self, header: BatchHeader) -> tuple[int, bool]:
+        """Return the largest timestamp of a batch, and whether that is its append time."""
+        by_append = has_append_time(header, self._log_append_time)
+        return header.append_timestamp_ms if by_append else header.max_timestamp_ms, by_append
