@@ -56,7 +56,7 @@ class Scrub:
 
     async def _go_over(self, replica: Replica, rate: ByteRate) -> None:
         context, log = self._context, replica.log
-        offset = log.start_offset
+        offset = log.local_start_offset
         while log.failure is None and offset < log.recovery_point:
             wait_ms = rate.wait_ms(context.clock.monotonic_ms())
             if wait_ms:
@@ -65,9 +65,9 @@ class Scrub:
             try:
                 run = await self._read(replica, offset)
             except OffsetOutOfRangeError:
-                if offset >= log.start_offset:
+                if offset >= log.local_start_offset:
                     return  # the log was truncated; the next pass verifies all of it
-                offset = log.start_offset  # records were deleted meanwhile
+                offset = log.local_start_offset  # records were deleted meanwhile
                 continue
             except LogGoneError:
                 return

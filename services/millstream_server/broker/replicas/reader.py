@@ -119,8 +119,8 @@ class Reader:
         log = replica.log
         aborted = log.aborted_between(start_offset, end_offset)
         # Retention removes transactions from the index while their file can still be read.
-        if start_offset < log.start_offset:
-            raise OffsetOutOfRangeError(start_offset, log.start_offset, end_offset)
+        if start_offset < log.local_start_offset:
+            raise OffsetOutOfRangeError(start_offset, log.local_start_offset, end_offset)
         return aborted
 
     def readable_bytes(
@@ -130,7 +130,7 @@ class Reader:
         size."""
         log = replica.log
         records = min(self.end_offset(replica, isolation), stop_offset) - offset
-        return records * log.size_bytes // max(1, log.written_end_offset - log.start_offset)
+        return records * log.size_bytes // max(1, log.written_end_offset - log.local_start_offset)
 
     # Offset lookups
 

@@ -290,7 +290,7 @@ class FollowedPartition:
 
     def _lacks_producers(self) -> bool:
         log = self._log
-        return log.start_offset == log.end_offset != self._producers_at
+        return log.local_start_offset == log.end_offset != self._producers_at
 
     def _take_producers(self, offset: int, producers: bytes) -> None:
         self._restart(offset, producers)
@@ -438,7 +438,7 @@ class FollowedPartition:
 
     def _rejected(self, reason: str, push: Any) -> None:
         log, start = self._log, push.log_start_offset
-        empty = log.start_offset == log.end_offset
+        empty = log.local_start_offset == log.end_offset
         if reason == Reason.OFFSET_OUT_OF_RANGE and (empty or start >= log.end_offset):
             # Discard the log and restart at the leader's offset. Either the leader has deleted all
             # records that this log has or needs next, or this log is empty and starts inside a
@@ -493,10 +493,10 @@ class FollowedPartition:
 
     def _drop_from(self, offset: int) -> None:
         """Remove the records and the producer state from an offset on. A truncation cannot reach
-        below the log start offset, so it would leave open a transaction that began there."""
+        below the local start offset, so it would leave open a transaction that began there."""
         log = self._log
-        if log.truncate_to(max(offset, log.start_offset)) <= log.start_offset:
-            self._restart(log.start_offset)
+        if log.truncate_to(max(offset, log.local_start_offset)) <= log.local_start_offset:
+            self._restart(log.local_start_offset)
 
     def _run_truncation(self, job: Any, target: int | None = None) -> None:
         state = self.replica.state
@@ -527,7 +527,7 @@ class FollowedPartition:
                     Reason.OFFSET_NOT_AVAILABLE, "the log was truncated after a data loss"
                 )
                 self.replica.lose_readers(lost)
-            state.truncated_as_follower(self._log.start_offset, self._log.end_offset)
+            state.truncated_as_follower(self._log.local_start_offset, self._log.end_offset)
             end = self._log.end_offset
             if error is None and end != before:
                 _log.info(

@@ -72,9 +72,9 @@ class FollowerCursor(PushedPartition):
 
     @property
     def read_offset(self) -> int:
-        """The offset to read from. It is never below the log start offset, which may be inside the
-        batch that the follower needs."""
-        return max(self.transfer.next_offset, self.replica.log.start_offset)
+        """The offset to read from. It is never below the local start offset, which may be inside
+        the batch that the follower needs."""
+        return max(self.transfer.next_offset, self.replica.log.local_start_offset)
 
     def read_newest(self, bytes_max: int) -> Run | None:
         """See ``PushedPartition``. A transfer on the catch-up lane must change lanes first."""
@@ -102,8 +102,7 @@ class FollowerCursor(PushedPartition):
         before = transfer.next_offset - 1
         known = before >= replica.log.start_offset
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
-        # The follower cannot rebuild producer state from deleted records, so send a snapshot.
-        producers = b"" if known else self._producers()
+        producers = self._producers() if self.is_new else b""
         progress = self.tell_progress()
         entry = push_entry(self.key, transfer, previous_epoch, run.data, *progress, producers)
         transfer.pushed(run.next_offset)
@@ -112,12 +111,14 @@ class FollowerCursor(PushedPartition):
 
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
-        deleted = 0 < self.transfer.next_offset <= self.replica.log.start_offset
-        producers = self._producers() if deleted else b""
+        producers = self._producers() if self.is_new and self.transfer.next_offset else b""
         return progress_entry(self.key, self.transfer, *self.tell_progress(), producers)
 
     def _producers(self) -> bytes:
-        return self.replica.log.producers_before(self.transfer.next_offset) if self.is_new else b""
+        """Return a snapshot of the producer state if the earlier records are not on this disk, so
+        that the follower cannot rebuild the state from them."""
+        log, offset = self.replica.log, self.transfer.next_offset
+        return log.producers_before(offset) if offset <= log.local_start_offset else b""
 
     def moved(self) -> None:
         """Handle a change of the written end offset, high watermark, log start offset or leader."""
@@ -260,5 +261,5 @@ def bytes_behind(log: Log, offset: int) -> int:
     active = log.segments.active
     if active.knows_position(offset):
         return active.size - active.position_of(offset)
-    records = max(1, log.written_end_offset - log.start_offset)
+    records = max(1, log.written_end_offset - log.local_start_offset)
     return (log.written_end_offset - offset) * log.size_bytes // records

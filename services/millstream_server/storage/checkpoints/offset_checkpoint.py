@@ -25,7 +25,7 @@ class CheckpointedOffsets(NamedTuple):
     # All records below this offset were synced. Missing bytes below it are therefore corruption,
     # not a torn tail (invariant 34).
     recovery_point: int
-    # The log start offset: the first offset that can be read.
+    # The log start offset. Recovery also expects the segments on this disk to reach back to it.
     start_offset: int
 
 

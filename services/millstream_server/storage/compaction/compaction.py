@@ -117,18 +117,18 @@ class Compaction:
         *,
         now_ms: int,
         keys_max: int,
-        start_offset: Callable[[], int],
+        local_start_offset: Callable[[], int],
         aborted: Callable[[], AbortedIndex],
     ) -> None:
         """Prepare the compaction without touching the disk.
 
         ``keys_max`` limits the keys that are held in memory. If the log has more, it is compacted
         only as far as these keys reach, and the next compaction continues from there.
-        ``start_offset`` returns the current log start offset, because retention may delete records
+        ``local_start_offset`` is a function, because retention may delete records
         during the compaction. ``aborted`` likewise returns the log's aborted transactions.
         """
         self._aborted = aborted
-        self._start_offset = start_offset
+        self._local_start_offset = local_start_offset
         self._plan = plan
         self._config = config
         self._files = files
@@ -199,7 +199,7 @@ class Compaction:
     def _build_key_map(self) -> Iterator[None]:
         compacted_end = self._plan.checkpoint.end_offset
         for segment in self._plan.segments:
-            if segment.tail.next_offset <= self._start_offset():
+            if segment.tail.next_offset <= self._local_start_offset():
                 continue
             self.segment = segment
             with segment.store.reading() as file:
@@ -261,7 +261,7 @@ class Compaction:
         for segment in self._plan.segments:
             if segment.base_offset >= self._end_offset:
                 break
-            if segment.tail.next_offset <= self._start_offset():
+            if segment.tail.next_offset <= self._local_start_offset():
                 continue
             if group and (deleted or size + segment.size > config.segment_bytes):
                 yield tuple(group)

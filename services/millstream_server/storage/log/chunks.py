@@ -46,14 +46,16 @@ class ChunkFinder:
         files = self._files
         while True:
             files.check()
-            if start < files.start_offset or end > files.written_end_offset:
-                raise OffsetOutOfRangeError(start, files.start_offset, files.written_end_offset)
+            if start < files.local_start_offset or end > files.written_end_offset:
+                raise OffsetOutOfRangeError(
+                    start, files.local_start_offset, files.written_end_offset
+                )
             with suppress(SegmentReplacedError):
                 return self._locate(start, end, bytes_max)
 
     def newest_ms(self) -> int | None:
         """``Log.newest_ms`` documents the result."""
-        start, newest_ms = self._files.start_offset, None
+        start, newest_ms = self._files.local_start_offset, None
         for segment in self._files.segments.all:
             tail = segment.tail
             if tail.next_offset <= max(start, segment.base_offset):
@@ -69,7 +71,7 @@ class ChunkFinder:
         files = self._files
         segments, generation, chunks = files.segments.all, files.generation, []
         if segments[0].base_offset > start:  # Retention deleted a segment after the range check.
-            raise OffsetOutOfRangeError(start, files.start_offset, end)
+            raise OffsetOutOfRangeError(start, files.local_start_offset, end)
         for segment in segments:
             low, high = max(start, segment.base_offset), min(end, segment.tail.next_offset)
             if low >= high:

@@ -68,7 +68,7 @@ class Log(LogFiles):
         self, key: LogKey, path: str, config: LogConfig, state: LogState, parts: DirectoryParts
     ) -> None:
         super().__init__(key, path, config, state, parts)
-        times = AppendTimes(path, lambda: range(self.start_offset, self.written_end_offset))
+        times = AppendTimes(path, lambda: range(self.local_start_offset, self.written_end_offset))
         self.writer = LogWriter(self)
         self._reader = LogReader(self)
         self._search = TimestampSearch(self)
@@ -370,8 +370,8 @@ class Log(LogFiles):
         return ChunkFinder(self).locate(start_offset, end_offset, bytes_max)
 
     def newest_ms(self) -> int | None:
-        """Return an upper bound for the timestamps of all records, without I/O. Return None if the
-        log is empty, or if the timestamps of a segment have not been loaded yet. Any thread."""
+        """Return an upper bound for the timestamps of the records on this disk, without I/O. Return
+        None if there are none, or if a segment's timestamps are not loaded yet. Any thread."""
         return ChunkFinder(self).newest_ms()
 
     # -- flushing and retention: writer thread ----------------------------------------------------

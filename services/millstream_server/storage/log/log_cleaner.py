@@ -102,7 +102,7 @@ class LogCleaner:
             files.path,
             now_ms=now_ms,
             keys_max=keys_max,
-            start_offset=lambda: files.start_offset,
+            local_start_offset=lambda: files.local_start_offset,
             aborted=lambda: files.aborted,
         )
 

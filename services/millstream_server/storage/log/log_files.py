@@ -89,7 +89,8 @@ class LogFiles:
         self.config = config
         self.directory = parts
         self.segments = state.segments
-        # The log start offset: the first offset that can be read.
+        # The log start offset: the partition's first readable offset. Clients see it, retention
+        # advances it, and followers replicate it. Leader epochs and producers are kept from here.
         self.start_offset = state.start_offset
         # The end offset of the records in the segment files. Followers can read up to here.
         self.written_end_offset = state.end_offset
@@ -118,6 +119,13 @@ class LogFiles:
         self.failure: StorageError | None = state.corruption
         self._gone = LogGoneError(f"the log of partition {key.partition} was deleted or closed")
         parts.health.watch(self)
+
+    @property
+    def local_start_offset(self) -> int:
+        """The first readable offset in the segments on this disk (KIP-405's local log start
+        offset). Use it to read, measure or truncate these files. It equals ``start_offset`` as long
+        as only the segments below that offset are removed."""
+        return max(self.start_offset, self.segments.all[0].base_offset)
 
     def written_state(self) -> tuple[int, ProducerTable]:
         """Return the written end offset and a copy of the producer state as of that offset."""

@@ -44,7 +44,7 @@ class LogReader:
         files = self._files
         segment = files.segments.holding(offset)
         if segment.base_offset > offset:  # Retention deleted the segment after the range check.
-            raise OffsetOutOfRangeError(offset, files.start_offset, end_offset)
+            raise OffsetOutOfRangeError(offset, files.local_start_offset, end_offset)
         # A rolled segment may have left the page cache even if it is above the recovery point,
         # which advances only with the next sync.
         rolled = segment is not files.segments.active
@@ -84,8 +84,8 @@ def raise_read_failure(
     missing = isinstance(error, FileNotFoundError)
     # The trash shrinks a deleted file in steps, so that file can also appear to be corrupt.
     gone = segment.base_offset if missing else segment.tail.next_offset - 1
-    if gone < files.start_offset:
+    if gone < files.local_start_offset:
         end = files.written_end_offset
-        raise OffsetOutOfRangeError(offset, files.start_offset, end) from None
+        raise OffsetOutOfRangeError(offset, files.local_start_offset, end) from None
     text = "the file is missing" if missing else str(error)
     raise files.fail_as_corrupt(segment, offset, text) from error

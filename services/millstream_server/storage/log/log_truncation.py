@@ -42,12 +42,13 @@ class LogTruncation:
         self._lower_recovery_point(offset)
         try:
             with self._changing_files():
-                if offset >= files.start_offset:
+                local_start = files.local_start_offset
+                if offset >= local_start:
                     segments.truncate(offset, files.config.index_interval_bytes)
-                if min(offset, segments.active.tail.next_offset) < files.start_offset:
+                if min(offset, segments.active.tail.next_offset) < local_start:
                     # No record is left in common with the leader, so restart the log (KAFKA-9491).
                     files.start_offset = min(offset, files.start_offset)
-                    segments.restart(files.start_offset)
+                    segments.restart(min(offset, local_start))
                 end = segments.active.tail.next_offset
                 self._reset_end(end, self._replay_producers(end))
         except CorruptSegmentError as error:
@@ -66,9 +67,9 @@ class LogTruncation:
         requests the restart again.
         """
         files = self._files
-        if offset < files.written_end_offset != files.start_offset:
-            raise OffsetOutOfRangeError(offset, files.start_offset, files.written_end_offset)
-        self._lower_recovery_point(min(offset, files.start_offset))
+        if offset < files.written_end_offset != files.local_start_offset:
+            raise OffsetOutOfRangeError(offset, files.local_start_offset, files.written_end_offset)
+        self._lower_recovery_point(min(offset, files.local_start_offset))
         if offset > files.start_offset:
             files.save_start_offset(offset)
         try:

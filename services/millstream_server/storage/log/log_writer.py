@@ -139,7 +139,7 @@ class LogWriter:
         if snapshot is not None and target > files.recovery_point:
             try:
                 segments.flush_indexes()
-                files.snapshots.write(target, snapshot, first=files.start_offset)
+                files.snapshots.write(target, snapshot, first=files.local_start_offset)
                 self.unflushed_bytes = 0
                 files.recovery_point = target
                 files.update_checkpoint()

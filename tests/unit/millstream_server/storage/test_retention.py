@@ -202,6 +202,20 @@ def test_a_read_of_records_that_retention_has_just_removed_is_refused() -> None:
         log.read(0, 1000, 9)
 
 
+def test_the_local_start_offset_follows_the_segments_and_the_log_start_offset() -> None:
+    appender = Appender(config=LogConfig(preallocate_bytes=0, segment_bytes=2500))
+    for _ in range(9):
+        appender.append(make_batch((b"x" * 900,)))
+    log = appender.log
+    log.delete_before(1)
+    assert (log.segments.all[0].base_offset, log.local_start_offset) == (0, 1)
+    log.segments.remove_below(4)
+    assert (log.start_offset, log.local_start_offset) == (1, 4)
+    with pytest.raises(OffsetOutOfRangeError, match="between 4 and 9"):
+        log.read(3, 1000, 9)
+    assert log.read(4, 1000, 9)
+
+
 def test_a_long_backlog_is_removed_in_several_turns() -> None:
     config = LogConfig(preallocate_bytes=0, segment_bytes=1024, retention_bytes=0)
     appender = Appender(config=config)
