@@ -47,7 +47,7 @@ from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.scanning.workers import Workers
-from millstream_server.logs.queries.service import Searching
+from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable
@@ -239,7 +239,7 @@ class BrokerApp:
             self.appender,
             Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
             Subscribing(self.replicas, routing, self._peers),
-            Searching(self._search_context(routing)),
+            Searches(self._search_context(routing)),
             self.offsets,
             self.path,
         )
@@ -306,7 +306,7 @@ class BrokerApp:
                 waited_ms=timeout_ms,
             )
 
-    async def wait_until_spared(self, timeout_ms: int) -> None:
+    async def wait_until_safe_to_stop(self, timeout_ms: int) -> None:
         """Wait until every partition would keep enough in-sync replicas if this node stopped, or
         until the timeout. Partitions that waiting cannot fix are ignored."""
         if not self._tasks or not self._cluster.in_session():

@@ -27,7 +27,7 @@ from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
 from millstream_server.logs.queries.scope import ENTRIES_MAX
-from millstream_server.logs.queries.service import Searching
+from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -61,7 +61,7 @@ class BrokerServicer:
         appender: Appender,
         publishing: Publishing,
         subscribing: Subscribing,
-        searching: Searching,
+        searches: Searches,
         offsets: Offsets,
         path: str,
     ) -> None:
@@ -69,7 +69,7 @@ class BrokerServicer:
         self._appender = appender
         self._publishing = publishing
         self._subscribing = subscribing
-        self._searching = searching
+        self._searches = searches
         self._offsets = offsets
         self._path = path
         self._exports: LogExports
@@ -82,7 +82,7 @@ class BrokerServicer:
         """Add the services to a table of calls."""
         table.add(BROKER_SERVICE, self, self._counters)
         table.add(SEARCH_SERVICE, self, self._counters)
-        table.add(PARTITION_SEARCH_SERVICE, self._searching.partitions)
+        table.add(PARTITION_SEARCH_SERVICE, self._searches.partitions)
         context, on_refused = self._replicas.context, table.refused.note_export
         self._exports = LogExports(context.config, self._publishing, context.clock, on_refused)
         table.add(OTLP_LOGS_SERVICE, self, self._counters)
@@ -117,7 +117,7 @@ class BrokerServicer:
     ) -> AsyncIterator[search_pb.SearchResponse]:
         """Yield the records that match a query."""
         with self._open_stream("search"):
-            async with aclosing(self._searching.search(request, caller)) as responses:
+            async with aclosing(self._searches.search(request, caller)) as responses:
                 async for response in responses:
                     yield response
 

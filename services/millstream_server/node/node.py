@@ -509,7 +509,7 @@ class Node:
         if self._server is not None and self._services:
             await self._server.set_serving(READY, serving=False)
             if self._broker is not None:
-                await self._broker.wait_until_spared(self._config.shutdown_timeout_ms // 2)
+                await self._broker.wait_until_safe_to_stop(self._config.shutdown_timeout_ms // 2)
             await self._server.set_serving(*self._services, serving=False)
         # In this order, because the coordinator writes to brokers, and brokers report to the
         # quorum.

@@ -9,9 +9,10 @@ from millstream.record import (
     verify_batch,
 )
 from millstream.record.batch import ATTRIBUTE_CONTROL, BatchHeader
-from millstream.record.columns import Columns, RecordHeaders
+from millstream.record.columns import Columns
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from millstream_server.storage.batches.plain_records import plain_record
 
 # Limits on one run, since a few compressed bytes may hold very many records. Uncompressed runs stay
 # far below them, so none of their batches is decoded twice.
@@ -109,30 +110,3 @@ def _record(
     record.partition, record.offset = partition, offset
     record.timestamp_ms, record.leader_epoch = time, header.leader_epoch
     return record
-
-
-def plain_record(
-    key: bytes | None, value: bytes | None, headers: RecordHeaders, *, text: bool
-) -> pb.SubscribedRecord:
-    """Return a record with this content. With ``text``, valid UTF-8 is stored as text."""
-    record = pb.SubscribedRecord()
-    if key is not None:
-        if text and (decoded := _as_text(key)) is not None:
-            record.key_text = decoded
-        else:
-            record.key = key
-    if value is not None:
-        if text and (decoded := _as_text(value)) is not None:
-            record.value_text = decoded
-        else:
-            record.value = value
-    for name, content in headers:
-        record.headers.add(name=name, value=content)
-    return record
-
-
-def _as_text(data: bytes) -> str | None:
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return None

@@ -24,7 +24,7 @@ _REFRESH_S = 1.0
 _MISSING_PARTITIONS_MAX = 5000
 
 
-class Searching:
+class Searches:
     """The searches of one broker."""
 
     def __init__(self, context: SearchContext) -> None:

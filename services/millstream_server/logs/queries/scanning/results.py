@@ -6,11 +6,11 @@ from operator import itemgetter
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.broker.fetch.decoding import plain_record
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.levels import usual_name
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.storage.batches.kafka_records import Fields
+from millstream_server.storage.batches.plain_records import plain_record
 
 _TEXT_LENGTH_MAX = 200
 _MATCHES_MAX = 16
