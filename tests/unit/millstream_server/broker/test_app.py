@@ -136,13 +136,13 @@ async def test_a_deleted_topic_is_set_aside_and_removed_later(
     await until(lambda: not node.app.directory.logs)
     assert (await append(node, topic_id)).error == Reason.UNKNOWN_TOPIC.number
 
-    def bytes_left() -> int:
+    def is_removed() -> bool:
         files = (tmp_path / "node-1").rglob("*")
-        return sum(path.stat().st_size for path in files if path.is_file())
+        with suppress(FileNotFoundError):  # The broker deletes files during the listing.
+            return sum(path.stat().st_size for path in files if path.is_file()) <= 5000
+        return False
 
-    async with asyncio.timeout(10):
-        while bytes_left() > 5000:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until(is_removed)
     await until(lambda: "logs" not in node.app.counters.topics)
 
 
