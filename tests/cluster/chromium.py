@@ -4,11 +4,11 @@ pipes."""
 import json
 import os
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
 from tests.programs import installed
+from tests.waiting import wait_until
 
 _FLAGS = (
     "--headless",
@@ -64,9 +64,7 @@ class Chromium:
 
     def until(self, expression: str) -> Any:
         """Wait until an expression is truthy, and return its value."""
-        while not (value := self.run(f"return {expression}")):
-            time.sleep(0.02)
-        return value
+        return wait_until(lambda: self.run(f"return {expression}"), expression, timeout_s=None)
 
     def ask(self, method: str, **parameters: Any) -> Any:
         """Send a DevTools command, and return its result."""

@@ -22,14 +22,8 @@ from tests.cluster.damages import (
     is_sound,
     log_folder,
 )
-from tests.cluster.replicated import (
-    TOPIC,
-    Writer,
-    check_nothing_lost,
-    partitions,
-    wait_in_sync,
-    wait_until,
-)
+from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, partitions, wait_in_sync
+from tests.waiting import wait_until
 
 PARTITIONS = 6
 BROKERS = ("broker-1", "broker-2", "broker-3")

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from millstream import AsyncConsumer, Consumer, MillstreamError, Producer, TopicPartition
+from tests.waiting import wait_until
 
 _POLL_MS = 100
 OPTIONS: dict[str, Any] = {
@@ -61,11 +62,11 @@ class Ledger:
 
     def wait_for(self, values: set[bytes], timeout_s: float = 20.0) -> None:
         """Wait until all of these were delivered."""
-        deadline = time.monotonic() + timeout_s
-        while not values <= self.values:
-            missing = values - self.values
-            assert time.monotonic() < deadline, f"{len(missing)} of {len(values)} did not come"
-            time.sleep(0.02)
+        wait_until(
+            lambda: values <= self.values,
+            lambda: f"{len(values - self.values)} records",
+            timeout_s=timeout_s,
+        )
 
     def check_clean(self) -> None:
         """Every record of a partition came once, in order, over all its owners."""

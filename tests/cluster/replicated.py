@@ -4,27 +4,15 @@ acknowledged records."""
 import threading
 import time
 import uuid
-from collections.abc import Callable
 
 from millstream import Admin, Consumer, Producer
 from millstream._client.cluster import PartitionInfo
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.scraping import values
+from tests.waiting import wait_until
 
 TOPIC = "logs"
 _PATIENCE_S = 90.0
-
-
-def wait_until(holds: Callable[[], bool], what: str, pause_s: float = 0.05) -> None:
-    """Wait for a condition of other processes. Raises AssertionError after a long time.
-
-    A condition that opens a client or runs a command needs a longer ``pause_s`` between checks, or
-    it takes the CPU from the nodes that it waits for.
-    """
-    deadline_s = time.monotonic() + _PATIENCE_S
-    while not holds():
-        assert time.monotonic() < deadline_s, f"never: {what}"
-        time.sleep(pause_s)
 
 
 def partitions(cluster: LocalCluster) -> list[PartitionInfo]:

@@ -6,7 +6,7 @@ import pytest
 
 from millstream import Admin, MillstreamError, NewTopic, Producer, TopicPartition
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 
 def test_each_administrative_call_is_one_line_with_names(shared_node: EmbeddedNode) -> None:

@@ -12,7 +12,7 @@ import pytest
 from millstream import Consumer, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 
 def millstream(servers: str, *arguments: str, stdin: bytes = b"") -> bytes:

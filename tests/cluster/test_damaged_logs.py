@@ -11,7 +11,8 @@ from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.damage_rounds import CONFIG, damage
 from tests.cluster.damages import is_sound, log_folder
-from tests.cluster.replicated import TOPIC, partitions, wait_until
+from tests.cluster.replicated import TOPIC, partitions
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

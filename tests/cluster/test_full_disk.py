@@ -27,9 +27,9 @@ from tests.cluster.replicated import (
     partitions,
     sample,
     wait_in_sync,
-    wait_until,
 )
 from tests.programs import installed
+from tests.waiting import wait_until
 
 DISK_MB = 96
 VALUE = b"x" * 50_000

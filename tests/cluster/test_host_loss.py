@@ -7,7 +7,8 @@ from millstream_server.cli.main import main
 from millstream_server.local_cluster.supervisor import LocalCluster
 from millstream_server.node.config_sources import load_config
 from tests.cluster.manual import ROOT, examples
-from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, wait_until
+from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost
+from tests.waiting import wait_until
 
 # Node 1 is the metadata node.
 HOSTS = {2: "host-1", 3: "host-1", 4: "host-2", 5: "host-2", 6: "host-3", 7: "host-3"}

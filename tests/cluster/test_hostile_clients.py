@@ -18,7 +18,7 @@ from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.plain_client import PlainClient, encode, reason_name, refusal_of
 from tests.cluster.process_status import rss_megabytes
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 MIB = 1024 * 1024
 BATCHES = 28

@@ -13,7 +13,7 @@ from millstream import Admin, NewTopic
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

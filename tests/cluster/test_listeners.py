@@ -16,8 +16,8 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.machines.network import run_story
 from tests.cluster.port_mappings import PortMappings
 from tests.fakes.certificate_authority import Authority
-from tests.fakes.reading import until
 from tests.programs import installed
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -98,7 +98,7 @@ def three(tmp_path, stack):
     with ThreadPoolExecutor(len(NODE_IDS)) as pool:
         list(pool.map(EmbeddedNode.start, made.nodes.values()))
     with Admin.from_config(made.sdk_inside) as admin:
-        until(lambda: admin.describe_quorum().metadata_version >= 4)
+        wait_until(lambda: admin.describe_quorum().metadata_version >= 4)
         admin.alter_user("ada", password=PASSWORD)
         admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS, replication_factor=3)])
     return made
@@ -135,7 +135,9 @@ class Traffic:
         for producer in self.kafka_producers:
             assert producer.flush(TIMEOUT_S) == 0
         for consumer, values in self._consumers:
-            until(lambda consumer=consumer, values=values: self._has_read_all(consumer, values))
+            wait_until(
+                lambda consumer=consumer, values=values: self._has_read_all(consumer, values)
+            )
 
     def _next_value(self):
         self.sent.add(value := b"order %d" % len(self.sent))
@@ -156,9 +158,9 @@ def test_inside_and_outside_clients_get_their_own_addresses_across_a_failover(th
         "User:ANONYMOUS",
         "User:ada",
     )
-    until(lambda: (addresses(inside), addresses(outside)) == (three.inside, three.outside))
+    wait_until(lambda: (addresses(inside), addresses(outside)) == (three.inside, three.outside))
     expected = [three.inside_kafka, three.outside_kafka]
-    until(lambda: list(map(kafka_addresses, traffic.kafka_producers)) == expected)
+    wait_until(lambda: list(map(kafka_addresses, traffic.kafka_producers)) == expected)
     assert {one.node_id: one.address for one in outside.describe_quorum().nodes} == three.outside
 
     (topic,) = inside.describe_topics([TOPIC])
@@ -167,7 +169,9 @@ def test_inside_and_outside_clients_get_their_own_addresses_across_a_failover(th
     outside.describe_broker_usage()
     traffic.exchange()
     settings = {key.replace(".", "_"): value for key, value in three.sdk_outside.items()}
-    until(lambda: {bytes(hit.value) for hit in search(TOPIC, "order", **settings)} == traffic.sent)
+    wait_until(
+        lambda: {bytes(hit.value) for hit in search(TOPIC, "order", **settings)} == traffic.sent
+    )
 
     received = b"\n".join(map(bytes, three.mappings.received))
     assert b"localhost" in received
@@ -187,6 +191,6 @@ def test_the_sdk_of_the_last_release_works_through_a_named_listener(tmp_path):
             released.program(release, servers, TOPIC) as found,
             Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
         ):
-            until(lambda: TOPIC in [topic.name for topic in admin.list_topics()])
+            wait_until(lambda: TOPIC in [topic.name for topic in admin.list_topics()])
     assert found["acknowledged"] > 0
     assert (found["failed"], found["unread"]) == ([], 0)

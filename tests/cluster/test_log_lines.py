@@ -8,7 +8,8 @@ from pathlib import Path
 
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.replicated import TOPIC, Writer, wait_until
+from tests.cluster.replicated import TOPIC, Writer
+from tests.waiting import wait_until
 
 
 def test_planned_restarts_warn_of_nothing_and_lines_can_be_searched(tmp_path: Path) -> None:

@@ -22,6 +22,7 @@ from millstream.v1.search_service_pb2 import SearchRequest
 from millstream.v1.search_service_pb2_grpc import SearchServiceStub
 from tests.cluster.manual import ADDRESS, ROOT, TIMEOUT_S, examples
 from tests.fakes.interfaces import ports_in_a_row
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -156,10 +157,7 @@ class Project:
         return (self.folder / "console").read_text()
 
     def wait_until(self, condition):
-        deadline_s = time.monotonic() + TIMEOUT_S
-        while not condition():
-            assert time.monotonic() < deadline_s, self.console()
-            time.sleep(0.05)
+        wait_until(condition, lambda: f"the program, which printed:\n{self.console()}")
 
     def request_orders(self):
         """Request two orders that succeed, and one that fails."""

@@ -21,7 +21,7 @@ from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.metadata_calls import LINEARIZABLE
 from tests.cluster.quorum_faults import Quorum
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,6 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from contextlib import contextmanager, suppress
 from urllib.request import urlopen
 
@@ -16,6 +15,7 @@ from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.scraping import samples
 from tests.fakes.interfaces import ports_in_a_row
 from tests.fakes.macos import FakeMac
+from tests.waiting import wait_until
 
 PATIENCE_S = 180
 MILLSTREAM = [sys.executable, "-m", "millstream_server.cli"]
@@ -113,13 +113,6 @@ def check_syncs(mac):
     assert not mac.weakly_synced()
 
 
-def wait_until(condition):
-    deadline_s = time.monotonic() + PATIENCE_S
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.1)
-
-
 def has_exited(pid):
     """A zombie counts, because some containers never wait for orphans."""
     with suppress(OSError), open(f"/proc/{pid}/stat") as stat:
@@ -158,10 +151,11 @@ def test_three_brokers_restart_after_a_kill_and_exit_with_their_supervisor(mac, 
             broker = next(node for node in nodes() if node["address"] == up.address)
             os.kill(broker["pid"], signal.SIGKILL)
             wait_until(
-                lambda: broker not in nodes() and is_ready("127.0.0.1", admin_port_of(broker))
+                lambda: broker not in nodes() and is_ready("127.0.0.1", admin_port_of(broker)),
+                timeout_s=PATIENCE_S,
             )
             process.kill()
-        wait_until(lambda: all(has_exited(node["pid"]) for node in nodes()))
+        wait_until(lambda: all(has_exited(node["pid"]) for node in nodes()), timeout_s=PATIENCE_S)
         with up.running() as process:
             up.check_nothing_was_lost()
     assert process.returncode == 0

@@ -14,6 +14,7 @@ from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import metadata_service_pb2_grpc as metadata_grpc
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.quorum_leader import agreed_leader, leader_told_by
+from tests.waiting import wait_until
 
 _LIMIT_S = 30.0
 # A pause that nobody was meant to sit out; noticing it takes about a second.
@@ -40,15 +41,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with made:
         made.start()
         yield made
-
-
-def until(condition: Callable[[], bool], limit_s: float = _LIMIT_S) -> float:
-    """Wait; the seconds that it took."""
-    began = time.monotonic()
-    while not condition():
-        assert time.monotonic() - began < limit_s, "it did not come about in time"
-        time.sleep(0.02)
-    return time.monotonic() - began
 
 
 def followed_by(node: NodePlan) -> str:
@@ -80,13 +72,13 @@ def test_a_broker_leaves_a_stopped_metadata_node_within_its_session(cluster: Loc
         Admin(bootstrap_servers=broker.address) as admin,
         Admin(bootstrap_servers=other.address) as elsewhere,
     ):
-        until(lambda: followed_by(broker) in by_address)
+        wait_until(lambda: followed_by(broker) in by_address, timeout_s=_LIMIT_S)
         stopped = by_address[followed_by(broker)]
         epochs = {node.node_id: node.epoch for node in admin.describe_cluster().nodes}
         go_on = stop(cluster, stopped)
         try:
             elsewhere.create_topics([NewTopic("while-stopped", 1)])
-            until(lambda: knows(broker, "while-stopped"), _NOTICED_S)
+            wait_until(lambda: knows(broker, "while-stopped"), timeout_s=_NOTICED_S)
             assert followed_by(broker) != stopped.address
             nodes = {node.node_id: node for node in elsewhere.describe_cluster().nodes}
         finally:
@@ -105,10 +97,10 @@ def test_a_stopped_follower_is_reported_as_not_connected(cluster: LocalCluster) 
         stopped = next(node for node in cluster.plan.with_role("metadata") if node != leader)
         go_on = stop(cluster, stopped)
         try:
-            until(lambda: disconnected() == [stopped.node_id])
+            wait_until(lambda: disconnected() == [stopped.node_id], timeout_s=_LIMIT_S)
         finally:
             go_on()
-        until(lambda: not disconnected())
+        wait_until(lambda: not disconnected(), timeout_s=_LIMIT_S)
 
 
 def test_a_stopped_controller_holds_up_no_write(cluster: LocalCluster) -> None:
@@ -130,7 +122,10 @@ def write_without_controller(cluster: LocalCluster, topic: str) -> float:
             began = time.monotonic()
             admin.create_topics([NewTopic(topic, 1)])
             took_s = time.monotonic() - began
-            until(lambda: any(leader_told_by(one) not in (None, leader.node_id) for one in others))
+            wait_until(
+                lambda: any(leader_told_by(one) not in (None, leader.node_id) for one in others),
+                timeout_s=_LIMIT_S,
+            )
         finally:
             go_on()
         assert admin.describe_topics([topic])

@@ -23,10 +23,10 @@ from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, Top
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
 from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
-from tests.cluster.replicated import wait_until
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Signer, jwks_of
+from tests.waiting import wait_until
 
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"

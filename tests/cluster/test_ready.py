@@ -9,7 +9,8 @@ import pytest
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.local_cluster.readiness import is_ready
-from tests.cluster.replicated import TOPIC, Writer, partitions, wait_until
+from tests.cluster.replicated import TOPIC, Writer, partitions
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

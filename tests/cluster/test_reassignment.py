@@ -19,8 +19,8 @@ from tests.cluster.replicated import (
     partitions,
     sample,
     wait_in_sync,
-    wait_until,
 )
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

@@ -17,10 +17,11 @@ from millstream import Admin, NewTopic, Producer
 from millstream._client.cluster import PartitionInfo
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.manual import ROOT, Terminal, examples
-from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, wait_until
+from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost
 from tests.cluster.scraping import values
 from tests.compatibility.release import stored_by, unpack
 from tests.compatibility.stored import GROUP, read_topic
+from tests.waiting import wait_until
 
 RELEASE = "27fb9a8"
 COMMAND = (sys.executable, "-m", "millstream_server.cli")

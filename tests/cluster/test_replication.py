@@ -15,8 +15,8 @@ from tests.cluster.replicated import (
     partitions,
     sample,
     wait_in_sync,
-    wait_until,
 )
+from tests.waiting import wait_until
 
 BROKERS = ("broker-1", "broker-2", "broker-3")
 

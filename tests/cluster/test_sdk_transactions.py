@@ -10,7 +10,8 @@ import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, ProducerFencedError
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.replicated import TOPIC, wait_in_sync, wait_until
+from tests.cluster.replicated import TOPIC, wait_in_sync
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

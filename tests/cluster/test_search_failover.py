@@ -8,7 +8,8 @@ import pytest
 from millstream import Admin, NewTopic, Producer, Search, SearchHit, search
 from millstream_server.local_cluster.plan import NodePlan
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.replicated import TOPIC, Writer, partitions, wait_in_sync, wait_until
+from tests.cluster.replicated import TOPIC, Writer, partitions, wait_in_sync
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ from millstream_protocol.v1 import replication_service_pb2_grpc as replication_g
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.quorum_target import CLUSTER_ID, QuorumTarget, refusal
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
+from tests.waiting import wait_until
 
 BROKERS = 2
 BROKER_ID, COORDINATOR_ID = 4, 6
@@ -270,13 +271,6 @@ def test_a_node_with_a_wrong_certificate_does_not_start(
     assert done.returncode == 1
     assert "must name a node" in done.stderr
     assert node_name(CLUSTER_ID, BROKER_ID) in done.stderr
-
-
-def wait_until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
 
 
 def expiry(target: QuorumTarget, node: NodePlan) -> str:

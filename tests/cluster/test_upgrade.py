@@ -11,13 +11,8 @@ from millstream_server.local_cluster.plan import NodePlan, plan_cluster, port_co
 from millstream_server.local_cluster.supervisor import LocalCluster
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster import released
-from tests.cluster.replicated import (
-    TOPIC,
-    Writer,
-    check_nothing_lost,
-    wait_in_sync,
-    wait_until,
-)
+from tests.cluster.replicated import TOPIC, Writer, check_nothing_lost, wait_in_sync
+from tests.waiting import wait_until
 
 # Version 0.1.0.
 RELEASE = "f6c3630"

@@ -16,7 +16,7 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from millstream_server.local_cluster import LocalCluster
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

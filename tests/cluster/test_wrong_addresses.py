@@ -9,7 +9,7 @@ import pytest
 from millstream import Admin, NewTopic
 from millstream_server.runtime.network.ports import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -25,6 +25,7 @@ from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
+from tests.waiting import wait_until
 
 RELEASED = Path(__file__).parent / "released"
 NAMES = sorted(path.name for path in RELEASED.iterdir())
@@ -53,11 +54,7 @@ def surface_of(name: str) -> dict[str, Any]:
 def until_compacted(logs: Path) -> None:
     """Wait until the logs of one topic, and the log that the Kafka producer wrote, have compacted
     segments. The file name of a compacted segment has several parts."""
-    until_s = time.monotonic() + 60
-    while len({path.parent for path in logs.glob("*/*-*-*.log")}) < PARTITIONS + 1:
-        if time.monotonic() > until_s:
-            raise RuntimeError("nothing was compacted")
-        time.sleep(0.1)
+    wait_until(lambda: len({path.parent for path in logs.glob("*/*-*-*.log")}) > PARTITIONS)
     time.sleep(1)
 
 

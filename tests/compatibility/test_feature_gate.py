@@ -11,8 +11,8 @@ from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPort
 from millstream_server.local_cluster.plan import ClusterPlan, plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import admin_port_is_ready, format_folders
 from tests.cluster.released import command, run_version, unpack_release
-from tests.cluster.replicated import wait_until
 from tests.cluster.scraping import samples, values
+from tests.waiting import wait_until
 
 # Version 0.2.0, the last one without the feature gate.
 RELEASE = "27fb9a8"

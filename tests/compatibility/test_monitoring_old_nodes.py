@@ -10,9 +10,9 @@ from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import ClusterPlan, plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import format_folders
 from tests.cluster.released import command, run_version, unpack_release
-from tests.cluster.replicated import wait_until
 from tests.cluster.shell import curl, refused_curl
 from tests.compatibility.test_feature_gate import NEW, RELEASE
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 TOO_OLD = "runs a version that does not support this call"

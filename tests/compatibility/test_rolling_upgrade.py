@@ -12,8 +12,8 @@ from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPort
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
 from tests.cluster.released import unpack_release
-from tests.cluster.replicated import wait_until
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
+from tests.waiting import wait_until
 
 SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
 # The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.

@@ -7,7 +7,7 @@ import grpc
 import pytest
 
 from tests.conformance.grpc_peers import peers
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 both = grpc.stream_stream_rpc_method_handler
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.conformance import grpc_peers
 from tests.conformance.grpc_peers import MESSAGE_BYTES_MAX, Peers, peers
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 S = grpc.StatusCode
 Context = grpc.aio.ServicerContext

@@ -25,7 +25,7 @@ from tests.console.pages import (
     submit,
     visit,
 )
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 SEARCH = "**/millstream.v1.SearchService/Search"
 COMMAND = "import sys; from millstream_server.cli.start import main; sys.exit(main())"
@@ -101,7 +101,7 @@ def copied(page, name):
 
     page.evaluate("navigator.clipboard.writeText('')")
     button(page, name).click()
-    until(clipboard)
+    wait_until(clipboard)
     return clipboard()
 
 

@@ -22,7 +22,7 @@ from tests.console.pages import (
     submit,
     visit,
 )
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 # Node 1 has the metadata and the groups. The first broker serves the page.
 OWN_BROKER, OTHER_BROKER = 2, 4
@@ -144,7 +144,7 @@ def test_a_topic_is_deleted_only_after_its_name_is_typed(page, admin):
     submit(open_dialog(page, "Delete"), "Delete the topic", confirm="doomed")
     expect(link(page, "spared")).to_be_visible()
     expect(link(page, "doomed")).to_have_count(0)
-    until(lambda: "doomed" not in [topic.name for topic in admin.list_topics()])
+    wait_until(lambda: "doomed" not in [topic.name for topic in admin.list_topics()])
     page.go_back()
     expect(heading(page, "There is no such topic")).to_be_visible()
 
@@ -161,7 +161,7 @@ def test_a_lagging_group_shows_its_members_and_is_reset_once_they_have_left(
         client_id="biller",
         enable_auto_commit=False,
     ) as consumer:
-        until(lambda: consumer.poll(0.1))
+        wait_until(lambda: consumer.poll(0.1))
         visit(page, "groups")
         row = rows(page, "groups").filter(has_text="billing")
         expect(cells(row)).to_contain_text(["billing", "Stable", "1", "orders", "42"])

@@ -10,7 +10,7 @@ from millstream._consumer.async_consumer import AsyncConsumer
 from millstream._fetch.records import ConsumerRecord
 from tests.fakes.coordinator import FakeCoordinator
 from tests.fakes.fetch_broker import FakeBroker
-from tests.fakes.waiting import LIMIT_S
+from tests.waiting import LIMIT_S
 
 P0, P1, P2 = (TopicPartition("logs", number) for number in range(3))
 

@@ -14,7 +14,7 @@ from millstream_server.metadata.node_liveness import NodeSessionStream
 from tests.fakes.instant_consensus import InstantConsensus
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.metadata_cluster import identity
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 OTHER = 2
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from millstream import MillstreamError
 from millstream._client.async_client import AsyncClient
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 def await_first_attempt(monkeypatch):

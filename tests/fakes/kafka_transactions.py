@@ -3,7 +3,7 @@
 import datetime
 
 from tests.fakes.kafka_admin import KafkaAdmin
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 HOUR = datetime.timedelta(hours=1)
 
@@ -19,7 +19,7 @@ class KafkaTransactions(KafkaAdmin):
     @classmethod
     def at_coordinator(cls, bootstrap, transactional_id):
         with cls(bootstrap, transactional_id) as first:
-            until(lambda: not first.find().error_code)
+            wait_until(lambda: not first.find().error_code)
             found = first.find()
         return cls(f"{found.host}:{found.port}", transactional_id)
 
@@ -38,7 +38,7 @@ class KafkaTransactions(KafkaAdmin):
 
     def start(self):
         """Take over the id, with retries while the coordinator loads its shard."""
-        until(lambda: not self.init())
+        wait_until(lambda: not self.init())
 
     def add(self, *partitions, version=None):
         """Add pairs of a topic and a number, and return their error codes."""

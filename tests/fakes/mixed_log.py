@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from millstream import Admin, NewTopic, OffsetSpec, Producer, TopicPartition
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 # The values by offset. The markers are at 2 and 5. The record at offset N has the time N seconds.
 STABLE = {0: "first", 1: "committed", 6: "last"}
@@ -28,7 +28,9 @@ def mixed_log(servers: str, topic: str) -> Iterator[Producer]:
 
         def write(producer: Producer, offset: int) -> None:
             # A marker is written after its commit or abort has returned.
-            until(lambda: admin.list_offsets({place: OffsetSpec.latest()})[place].offset == offset)
+            wait_until(
+                lambda: admin.list_offsets({place: OffsetSpec.latest()})[place].offset == offset
+            )
             producer.send(topic, EVERYTHING[offset], timestamp_ms=offset * 1000).result()
 
         admin.create_topics([NewTopic(topic, 1, 0, {"retention.ms": "-1"})])

@@ -1,16 +1,6 @@
 """Waiting for a blocking consumer in tests with a real cluster."""
 
-import time
-
-_LIMIT_S = 60
-
-
-def until(condition):
-    """Call ``condition`` until it is true. Fails after a minute."""
-    deadline_s = time.monotonic() + _LIMIT_S
-    while not condition():
-        assert time.monotonic() < deadline_s, "the condition never became true"
-        time.sleep(0.02)
+from tests.waiting import wait_until
 
 
 def read(consumer, count):
@@ -21,5 +11,5 @@ def read(consumer, count):
         values.extend(one.value.decode() for one in consumer.consume(count - len(values), 0.1))
         return len(values) == count
 
-    until(complete)
+    wait_until(complete)
     return values

@@ -11,7 +11,7 @@ from millstream import (
     TopicPartition,
 )
 from millstream.testing import Cluster
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 LIMIT_S = 60
 

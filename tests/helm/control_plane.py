@@ -5,33 +5,24 @@ import json
 import secrets
 import shutil
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
 from tests.fakes.certificate_authority import Authority
+from tests.waiting import wait_until
 
 _PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kubectl", "helm")
 _PACKAGES = "etcd kubernetes-server kubernetes-client kubernetes-helm"
-_PATIENCE_S = 180
+TIMEOUT_S = 180
 
 
 def kubectl(kubeconfig: Path, *words: str, check: bool = True) -> str:
     """Run kubectl, and return its output."""
     command = ["kubectl", f"--kubeconfig={kubeconfig}", *words]
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=check).stdout
-
-
-def wait_until(condition: Callable[[], object], subject: str) -> None:
-    """Poll a condition. Raises TimeoutError."""
-    deadline_s = time.monotonic() + _PATIENCE_S
-    while not condition():
-        if time.monotonic() > deadline_s:
-            raise TimeoutError(f"still waiting for {subject}")
-        time.sleep(0.5)
 
 
 @contextmanager
@@ -84,6 +75,8 @@ def control_plane(folder: Path) -> Iterator[Path]:
         wait_until(
             lambda: kubectl(kubeconfig, "get", "--raw=/readyz", check=False) == "ok",
             f"the API server, whose log is in {folder}",
+            pause_s=0.5,
+            timeout_s=TIMEOUT_S,
         )
         start(
             "kube-controller-manager",

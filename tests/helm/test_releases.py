@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.helm.control_plane import control_plane, kubectl, wait_until
+from tests.helm.control_plane import TIMEOUT_S, control_plane, kubectl
 from tests.helm.rendering import CHART, CheckError, helm, render_chart, value_set
+from tests.waiting import wait_until
 
 NODES = "statefulset/millstream-node"
 TOPIC = "provisioning.topics[0].name=logs"
@@ -52,7 +53,12 @@ class Release:
         return {item["metadata"]["uid"] for item in self.get(kind)["items"]}
 
     def wait_for_pods(self, count):
-        wait_until(lambda: len(self.uids("pods")) == count, f"{count} pods")
+        wait_until(
+            lambda: len(self.uids("pods")) == count,
+            f"{count} pods",
+            pause_s=0.5,
+            timeout_s=TIMEOUT_S,
+        )
 
     def apply_and_wait(self, values, *options):
         """Run Helm with --wait, and report the status of new pods as a kubelet would."""
@@ -69,7 +75,7 @@ class Release:
 
         with ThreadPoolExecutor() as pool:
             applied = pool.submit(self.apply, values, "--wait", *options)
-            wait_until(report, "Helm")
+            wait_until(report, "Helm", pause_s=0.5, timeout_s=TIMEOUT_S)
         applied.result()
 
 

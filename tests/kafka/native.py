@@ -1,17 +1,10 @@
 """The other side of each test: a cluster as Millstream's own SDK sees it."""
 
-import time
 import uuid
 
 from millstream import Admin, Consumer, NewTopic, OffsetSpec, Producer, TopicPartition
-from tests.kafka.clients.client import TIMEOUT_S, Record
-
-
-def until(condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, "it did not happen in time"
-        time.sleep(0.02)
+from tests.kafka.clients.client import Record
+from tests.waiting import wait_until
 
 
 def new_name():
@@ -53,7 +46,7 @@ class Native:
         def state():
             return self.admin.describe_transaction(transactional_id).state
 
-        until(lambda: state().startswith("complete"))
+        wait_until(lambda: state().startswith("complete"))
         return state()
 
     def offset(self, topic, spec):

@@ -7,7 +7,8 @@ import pytest
 
 from millstream import OffsetSpec
 from tests.kafka.clients.client import Record
-from tests.kafka.native import new_name, until
+from tests.kafka.native import new_name
+from tests.waiting import wait_until
 
 EARLIER_MS = int(time.time() * 1000) - 60_000
 HEADERS = (("trace", b"1"), ("origin", b"here"), ("trace", b"2"))
@@ -30,7 +31,7 @@ def values(records):
 
 def until_shared(*members):
     share = len(PARTITIONS) // len(members)
-    until(
+    wait_until(
         lambda: (
             all(len(one.owned) == share for one in members)
             and set().union(*(one.owned for one in members)) == PARTITIONS
@@ -76,7 +77,7 @@ def test_acks(client, native):
     for acks in (0, 1):
         settings = {"acks": acks, "enable.idempotence": False}
         client.produce(topic, [Record(None, b"%d" % acks)], settings)
-    until(lambda: native.end(topic) == 2)
+    wait_until(lambda: native.end(topic) == 2)
     assert sorted(values(native.consume(topic))) == [b"0", b"1"]
 
 
@@ -112,7 +113,7 @@ def test_compaction(client, native):
     # Each fills a segment.
     for key in (b"d", b"e"):
         native.produce(topic, [Record(key, random.Random(1).randbytes(size).hex().encode())])
-    until(lambda: [one.offset for one in native.consume(topic)] == [2, 4, 5, 7, 8])
+    wait_until(lambda: [one.offset for one in native.consume(topic)] == [2, 4, 5, 7, 8])
     assert client.consume(topic, 5) == native.consume(topic)
 
 
@@ -127,12 +128,12 @@ def share_a_topic(client, native, protocol):
             until_shared(first, second)
             given_up = len(first.revoked)
             native.produce(topic, RECORDS[:1], partitions=PARTITIONS)
-            until(lambda: len(first.read + second.read) >= len(PARTITIONS))
+            wait_until(lambda: len(first.read + second.read) >= len(PARTITIONS))
             for member in (first, second):
                 assert sorted(member.read) == [(number, 0) for number in sorted(member.owned)]
         until_shared(first)
         native.produce(topic, RECORDS[:1], partitions=PARTITIONS)
-        until(lambda: {(number, 1) for number in PARTITIONS} <= set(first.read))
+        wait_until(lambda: {(number, 1) for number in PARTITIONS} <= set(first.read))
     assert not set(first.read) & set(second.read)
     assert native.committed(group) == dict.fromkeys(PARTITIONS, 2)
     return given_up
@@ -172,7 +173,7 @@ def test_commits(client, native):
     native.produce(topic, RECORDS)
     native.commit(group, topic, 2)
     with client.member(topic, group) as member:
-        until(lambda: (0, 3) in member.read)
+        wait_until(lambda: (0, 3) in member.read)
     assert member.read == [(0, 2), (0, 3)]
     assert native.committed(group) == {0: 4}
 
@@ -194,14 +195,14 @@ def test_creating_topics(client, native):
         return [len(partition.replica_ids) for one in found for partition in one.partitions]
 
     client.create_topic(topic, 1, 2, {"retention.ms": "3600000"})
-    until(lambda: replicas() == [2])
+    wait_until(lambda: replicas() == [2])
     assert native.config(topic, "retention.ms") == "3600000"
     with pytest.raises(client.error, match=r"(?i)exists"):
         client.create_topic(topic, 1, 2, {})
     client.grow_topic(topic, 3)
-    until(lambda: replicas() == [2, 2, 2])
+    wait_until(lambda: replicas() == [2, 2, 2])
     client.delete_topic(topic)
-    until(lambda: replicas() == [])
+    wait_until(lambda: replicas() == [])
 
 
 def test_configuration_of_topics(client, native):
@@ -209,7 +210,7 @@ def test_configuration_of_topics(client, native):
     topic = native.topic(configs={"retention.ms": 3600000})
     assert client.config(topic, "retention.ms") == "3600000"
     client.set_config(topic, "retention.ms", "7200000")
-    until(lambda: native.config(topic, "retention.ms") == "7200000")
+    wait_until(lambda: native.config(topic, "retention.ms") == "7200000")
 
 
 def test_deleting_records(client, native):
@@ -227,7 +228,7 @@ def test_describing_groups(client, native):
     native.produce(topic, RECORDS)
     native.commit(group, topic, 4)
     with client.member(topic, group) as member:
-        until(lambda: member.owned)
+        wait_until(lambda: member.owned)
         assert client.groups().count(group) == 1
         assert client.describe_group(group) == (1, {0: 4})
 

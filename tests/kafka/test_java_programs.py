@@ -12,7 +12,8 @@ from tests.kafka.clients.client import TIMEOUT_S, Record
 from tests.kafka.clients.commands import properties
 from tests.kafka.clients.java_tools import JavaTools
 from tests.kafka.jvm import java
-from tests.kafka.native import new_name, until
+from tests.kafka.native import new_name
+from tests.waiting import wait_until
 
 
 @pytest.fixture
@@ -28,7 +29,7 @@ def test_the_verifiable_consumer_reads_what_the_verifiable_producer_was_told(too
     stored = [(one.offset, one.value.decode()) for one in native.consume(topic)]
     assert [(one["offset"], one["value"]) for one in told] == stored
     with tools.member(topic, new_name()) as member:
-        until(lambda: len(member.read) >= 1000)
+        wait_until(lambda: len(member.read) >= 1000)
     assert member.read == [(0, offset) for offset in range(1000)]
 
 
@@ -108,15 +109,17 @@ def test_kafka_connect_copies_a_file_and_goes_on_after_a_restart(native, tmp_pat
     source.write_text("".join(lines[:1000]))
     sink.touch()
     with connect_worker(native.kafka_bootstrap, tmp_path) as port:
-        until(
+        wait_until(
             lambda: put_connector(port, "FileStreamSource", {"file": str(source), "topic": topic})
         )
-        until(lambda: put_connector(port, "FileStreamSink", {"file": str(sink), "topics": topic}))
-        until(lambda: lines[999] in sink.read_text())
+        wait_until(
+            lambda: put_connector(port, "FileStreamSink", {"file": str(sink), "topics": topic})
+        )
+        wait_until(lambda: lines[999] in sink.read_text())
     source.write_text("".join(lines))
     # A new worker knows the connectors and how far they came from the cluster alone.
     with connect_worker(native.kafka_bootstrap, tmp_path):
-        until(lambda: lines[-1] in sink.read_text())
+        wait_until(lambda: lines[-1] in sink.read_text())
     assert sink.read_text() == source.read_text()
     assert [f"{one.value.decode()}\n" for one in native.consume(topic)] == lines
     assert native.config("connect-offsets", "cleanup.policy") == "compact"

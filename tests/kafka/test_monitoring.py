@@ -9,8 +9,9 @@ import pytest
 from tests.cluster.scraping import values
 from tests.kafka.clients.client import TIMEOUT_S, Record
 from tests.kafka.clients.confluent import Confluent
-from tests.kafka.native import Native, new_name, until
+from tests.kafka.native import Native, new_name
 from tests.kafka.single_node import single_node
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -37,12 +38,12 @@ def test_an_operator_sees_records_members_and_commits(node, protocol, tmp_path):
     client.produce(topic, [Record(None, b"value")] * 3, {})
     assert metric(node, "topic_records_in_total", topic=topic) == 3
     with client.member(topic, group, protocol) as member:
-        until(lambda: len(member.read) == 3)
+        wait_until(lambda: len(member.read) == 3)
         assert metric(node, "topic_records_out_total", topic=topic) >= 3
         assert metric(node, "consumer_group_members", group=group) == 1
         assert metric(node, "consumer_group_state", group=group, state="stable") == 1
         assert metric(node, "consumer_group_rebalances_total", group=group) == 1
         said = described(node, group)
         assert all(word in said for word in ("stable", topic, "rdkafka")), said
-    until(lambda: metric(node, "consumer_group_members", group=group) == 0)
+    wait_until(lambda: metric(node, "consumer_group_members", group=group) == 0)
     assert metric(node, "consumer_group_committed_offset", group=group) == 3

@@ -19,7 +19,7 @@ from millstream.v1 import (
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.runtime.rpc.errors import error_of
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 TIMEOUT_S = 20
 
@@ -112,7 +112,7 @@ class Secured:
             assert error is None or error.reason is Reason.UNSUPPORTED, error
             return error is None
 
-        until(is_supported)
+        wait_until(is_supported)
 
 
 def secure_settings(folder):

@@ -7,9 +7,9 @@ import pytest
 from structlog.testing import CapturingLogger
 
 from millstream.v1 import security_service_pb2 as pb
-from tests.fakes.reading import until
 from tests.security.kafka_clients import confluent_settings
 from tests.security.secured import error_from, secured_cluster
+from tests.waiting import wait_until
 
 WHO = pb.DescribeCallerRequest()
 
@@ -54,7 +54,7 @@ def test_the_address_of_a_kafka_client_has_the_same_form_as_on_grpc(secured, lin
     secured.admin.security.RevokeToken(pb.RevokeTokenRequest(token_id=token))
     producer = confluent_kafka.Producer(confluent_settings(secured, token))
     producer.produce("logs", b"line")
-    until(lambda: producer.poll(0.05) is not None and lines(method="token"))
+    wait_until(lambda: producer.poll(0.05) is not None and lines(method="token"))
     producer.purge()
     line = lines(method="token")[0]
     assert re.fullmatch(r"ipv4:127\.0\.0\.1:\d+", line["address"])

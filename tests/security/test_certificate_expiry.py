@@ -16,8 +16,8 @@ from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import metadata_service_pb2_grpc as metadata_grpc
 from tests.fakes.certificate_authority import Authority, node_name
 from tests.fakes.first_attempt import await_first_attempt
-from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S
+from tests.waiting import wait_until
 
 LIFETIME_DAYS = 7 / 86_400
 # Less than the lifetime plus the 30 seconds after which an unanswered TLS shutdown times out.
@@ -132,7 +132,7 @@ def test_expiry_closes_only_the_connections_of_clients_and_only_with_authenticat
         list(stream)
     assert raised.value.code() is grpc.StatusCode.UNAVAILABLE
     for peer in closed:
-        until(lambda peer=peer: not peer.is_served())
+        wait_until(lambda peer=peer: not peer.is_served())
         assert not stack.enter_context(closing(peer.resumed())).is_served()
     with pytest.raises(millstream.MillstreamError, match=r"brief\.pem has not expired"):
         admin.describe_quorum()

@@ -17,8 +17,8 @@ from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from tests.fakes.certificate_authority import Authority
-from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S, Client, acl, error_from
+from tests.waiting import wait_until
 
 RULES = r"RULE:^CN=(\w+),OU=apps,.*$/$1/L, RULE:^DNS:(.+)\.apps\.example$/$1/"
 ADMIN_TOKEN, PASSWORD = "an-admin-token-for-tests-0123456789", "correct horse battery"
@@ -101,7 +101,7 @@ def cluster(tmp_path_factory):
         made = stack.enter_context(TlsCluster(tmp_path_factory.mktemp("tls"), stack))
         admin = Client(made.channel(()), ADMIN_TOKEN)
         acls = pb.CreateAclsRequest(acls=[acl("billing", "WRITE", "topic:logs")])
-        until(lambda: error_from(lambda: admin.security.CreateAcls(acls)) is None)
+        wait_until(lambda: error_from(lambda: admin.security.CreateAcls(acls)) is None)
         admin.security.AlterUser(pb.AlterUserRequest(name="billing", password=PASSWORD))
         admin.metadata.CreateTopic(metadata.CreateTopicRequest(name="logs", partition_count=1))
         yield made

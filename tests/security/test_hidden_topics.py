@@ -14,8 +14,8 @@ from millstream.v1 import monitoring_service_pb2 as monitoring
 from millstream.v1 import search_service_pb2 as search
 from millstream_protocol.errors import Reason
 from millstream_protocol.v1.partition_search_service_pb2 import SearchCursor
-from tests.fakes.reading import until
 from tests.security.secured import error_from, secured_cluster
+from tests.waiting import wait_until
 
 TOPICS = ("logs.open", "logs.secret")
 
@@ -62,12 +62,14 @@ def test_usage_and_lag_leave_out_hidden_topics_and_groups(secured, client):
     def usage():
         return client.monitoring.DescribeTopicUsage(monitoring.DescribeTopicUsageRequest())
 
-    until(lambda: "logs.open" in str(usage()))
+    wait_until(lambda: "logs.open" in str(usage()))
     assert_only_open(usage())
     offsets = [groups.OffsetCommit(topic=name, offset=0) for name in TOPICS]
     secured.admin.groups.ResetOffsets(groups.ResetOffsetsRequest(group_id="team", offsets=offsets))
-    until(lambda: lag_for(secured.admin)[0].history[-1:] == [2])
-    until(lambda: lag_for(client)[0].lag_records == 1 and lag_for(client)[0].history[-1:] == [1])
+    wait_until(lambda: lag_for(secured.admin)[0].history[-1:] == [2])
+    wait_until(
+        lambda: lag_for(client)[0].lag_records == 1 and lag_for(client)[0].history[-1:] == [1]
+    )
     assert_only_open(lag_for(client)[1])
     offsets = [groups.OffsetCommit(topic=name, offset=1) for name in TOPICS]
     secured.admin.groups.ResetOffsets(groups.ResetOffsetsRequest(group_id="team", offsets=offsets))
@@ -171,12 +173,12 @@ def test_withheld_partitions_do_not_keep_a_member_from_getting_a_new_topic(secur
             consumer.getmany(timeout_ms=20)
             return {one.topic for one in consumer.assignment()} == set(names)
 
-        until(lambda: has("late.open"))
+        wait_until(lambda: has("late.open"))
         # A heartbeat that lacks the withheld partition must not cause the assignment to be resent.
         request = groups.DescribeGroupRequest(group_id="late")
         for name in ("late.other", "late.other2"):
             secured.create_topic(name)
-            until(lambda name=name: has(name, *(one.topic for one in consumer.assignment())))
+            wait_until(lambda name=name: has(name, *(one.topic for one in consumer.assignment())))
             time.sleep(0.5)
         assert len(secured.admin.groups.DescribeGroup(request).members) == 1
 

@@ -32,8 +32,8 @@ from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from millstream_server.security.authentication.jwt.verification import SKEW_MS
 from tests.fakes.first_attempt import await_first_attempt
 from tests.fakes.identity_provider import Provider, Signer
-from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S, Client, acl, error_from, secured_cluster
+from tests.waiting import wait_until
 
 SIGNER, RETIRED = Signer("current"), Signer("retired")
 LOGS = {"resourceLogs": [{"scopeLogs": [{"logRecords": [{"body": {"stringValue": "line"}}]}]}]}
@@ -174,7 +174,7 @@ def test_confluent_kafka_reauthenticates_with_a_new_jwt(secured, logins):
         producer.produce("logs", b"line", on_delivery=lambda error, _: errors.append(error))
         return producer.flush(TIMEOUT_S) == 0
 
-    until(lambda: produce() and has_reauthenticated(logins))
+    wait_until(lambda: produce() and has_reauthenticated(logins))
     assert produce()
     assert set(errors) == {None}
 
@@ -183,7 +183,7 @@ def test_confluent_kafka_reports_why_a_jwt_is_rejected(secured):
     errors = []
     producer = confluent_producer(secured, lambda: SIGNER.sign(aud="x"), error_cb=errors.append)
     producer.produce("logs", b"line")
-    until(lambda: producer.poll(0.05) is not None and "jwt.audience" in str(errors))
+    wait_until(lambda: producer.poll(0.05) is not None and "jwt.audience" in str(errors))
     producer.purge()
 
 
@@ -193,7 +193,9 @@ def test_kafka_python_reauthenticates_with_a_new_jwt(secured, logins):
             return short_lived()
 
     with closing(kafka.KafkaProducer(**python_settings(secured, Tokens()))) as producer:
-        until(lambda: producer.send("logs", b"line").get(TIMEOUT_S) and has_reauthenticated(logins))
+        wait_until(
+            lambda: producer.send("logs", b"line").get(TIMEOUT_S) and has_reauthenticated(logins)
+        )
         producer.send("logs", b"line").get(TIMEOUT_S)
 
 
@@ -269,7 +271,7 @@ def test_importing_a_node_does_not_import_pyjwt():
 def test_a_killed_node_stops_loading_the_jwks(tmp_path):
     before = set(threading.enumerate())
     with Provider(SIGNER) as provider, secured_cluster(tmp_path, config=provider.settings) as one:
-        until(lambda: provider.requests)
+        wait_until(lambda: provider.requests)
         [loader] = [
             thread for thread in set(threading.enumerate()) - before if "jwks" in thread.name
         ]

@@ -14,10 +14,10 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_server.security.audit import SecurityAudit
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_messages import MODULES
-from tests.fakes.reading import until
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, end_offset, produce, request
 from tests.security.secured import acl, secured_cluster
+from tests.waiting import wait_until
 
 TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID = 29, 30, 31, 53
 ANONYMOUS = "ANONYMOUS"
@@ -293,7 +293,9 @@ def test_listings_of_groups_and_offsets_hide_what_may_not_be_described(client, g
     for group in ("seen", "hidden"):
         client.call(request("find_coordinator", 1, {"key": group}))
         commit = {"group_id": group, "topics": [A, A | {"name": "c"}]}
-        until(lambda commit=commit: codes(client.call(request("offset_commit", 2, commit))) == {0})
+        wait_until(
+            lambda commit=commit: codes(client.call(request("offset_commit", 2, commit))) == {0}
+        )
     grant("DESCRIBE group:hidden", "DESCRIBE topic:c", deny=True)
     listed = {one.group_id for one in client.call(request("list_groups", 4, {})).groups}
     assert listed & {"seen", "hidden"} == {"seen"}
@@ -315,10 +317,10 @@ def test_a_producer_needs_its_transactional_id_and_each_topic_and_group(client, 
     grant("IDEMPOTENT_WRITE cluster", "WRITE topic:a", "READ group:t")
     assert found(2) == found(4) == {TRANSACTIONAL_ID}
     grant("DESCRIBE transactional_id:t")
-    until(lambda: found(2) == found(4) == {0})
+    wait_until(lambda: found(2) == found(4) == {0})
     assert codes(init()) == {TRANSACTIONAL_ID}
     grant("WRITE transactional_id:t")
-    until(lambda: codes(init()) == {0})
+    wait_until(lambda: codes(init()) == {0})
     both = {"v3_and_below_topics": [{"name": name, "partitions": [0]} for name in "ac"]}
     added = client.call(request("add_partitions_to_txn", 3, ADDED | both))
     found_codes = [codes(one) for one in added.results_by_topic_v3_and_below]
@@ -332,7 +334,7 @@ def test_descriptions_of_transactions_hide_what_may_not_be_described(client, gra
     for name in ("hidden", "seen"):
         timeout = {"transaction_timeout": datetime.timedelta(minutes=10)}
         init = request("init_producer_id", 4, {"transactional_id": name, **timeout})
-        until(lambda init=init: codes(client.call(init)) == {0})
+        wait_until(lambda init=init: codes(client.call(init)) == {0})
     given = client.call(init)
     added = {
         "v3_and_below_transactional_id": "seen",

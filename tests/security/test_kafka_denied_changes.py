@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.fakes.reading import until
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, produce, request
 from tests.security.secured import acl, secured_cluster
+from tests.waiting import wait_until
 
 DENIALS = {29, 30, 31}
 RULE = {"resource_type": 2, "resource_pattern_type": 3, "operation": 3, "permission_type": 3}
@@ -129,8 +129,8 @@ def test_a_change_takes_effect_only_with_its_permission(secured, name):
     token = secured.token(user, *(one.split() for one in others))
     with logged_in(address, secured.admin_token) as admin, logged_in(address, token) as client:
         admin.call(request("find_coordinator", 1, {"key": name}))
-        until(lambda: codes(admin.call(produce(-1, name))) == {0})
-        until(lambda: codes(admin.call(commit(name, 1))) == {0})
+        wait_until(lambda: codes(admin.call(produce(-1, name))) == {0})
+        wait_until(lambda: codes(admin.call(commit(name, 1))) == {0})
         before = state(admin, name)
         assert codes(client.call(change)) & DENIALS
         assert state(admin, name) == before

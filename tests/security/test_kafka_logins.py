@@ -23,10 +23,10 @@ from millstream_server.security.authentication.scram import credential_of
 from millstream_server.security.authentication.scram_exchange import ScramExchange
 from millstream_server.security.quotas.accounts import Accounts
 from tests.fakes.held_timers import HELD_S, HeldTimers
-from tests.fakes.reading import until
 from tests.fakes.traced_memory import start_tracing
 from tests.security.kafka_clients import confluent_settings, python_settings
 from tests.security.secured import TIMEOUT_S, secured_cluster
+from tests.waiting import wait_until
 
 PASSWORD = "correct horse battery"
 FAILED, ILLEGAL_STATE = 58, 34
@@ -107,7 +107,7 @@ def test_confluent_kafka_reports_a_wrong_token(secured):
     errors = []
     producer = confluent_kafka.Producer(confluent_settings(secured, "x"), error_cb=errors.append)
     producer.produce("logs", b"line")
-    until(lambda: producer.poll(0.05) is not None and "Authentication failed" in str(errors))
+    wait_until(lambda: producer.poll(0.05) is not None and "Authentication failed" in str(errors))
     producer.purge()
 
 
@@ -141,7 +141,7 @@ def test_confluent_kafka_reports_a_wrong_scram_password(secured, name, exists):
         secured.set_password(user, PASSWORD)
     settings = confluent_settings(secured, "wrong password", user) | {"sasl.mechanism": name}
     producer = confluent_kafka.Producer(settings, error_cb=errors.append)
-    until(lambda: producer.poll(0.05) is not None and is_rejected(errors))
+    wait_until(lambda: producer.poll(0.05) is not None and is_rejected(errors))
     assert "the user name or the password is wrong" in str(errors)
 
 
@@ -163,7 +163,7 @@ def test_a_running_confluent_kafka_producer_loses_access_with_its_credential(sec
         secured.admin.security.RevokeToken(pb.RevokeTokenRequest(token_id=secret.split("_")[1]))
     else:
         secured.set_password(user, "another password")
-    until(lambda: producer.poll(0.05) is not None and is_rejected(errors))
+    wait_until(lambda: producer.poll(0.05) is not None and is_rejected(errors))
     producer.produce("logs", b"after", on_delivery=lambda error, _: results.append(error))
     producer.flush(0.2)  # Its result also counts the errors that wait for their callback.
     assert results == [None]
@@ -310,7 +310,7 @@ def test_only_connections_without_a_login_are_closed_at_the_time_limit(tmp_path,
         assert known.log_in(secured.admin_token) == 0
         silent, stalled = (stack.enter_context(closing(Wire(secured))) for _ in range(2))
         assert stalled.handshake() == 0
-        until(lambda: len(time_limits) == 3)
+        wait_until(lambda: len(time_limits) == 3)
         time_limits.expire()
         assert (silent.receive(), stalled.receive()) == (None, None)
         assert known.is_served()

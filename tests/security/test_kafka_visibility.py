@@ -9,10 +9,10 @@ import pytest
 
 from millstream_server.kafka.groups.visibility import visible_assignment, visible_subscription
 from millstream_server.runtime.rpc.access import UNRESTRICTED, Access
-from tests.fakes.reading import until
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, request
 from tests.security.secured import acl, secured_cluster
+from tests.waiting import wait_until
 
 TOPIC, GROUP, NOT_LEADER = 29, 30, 6
 # The first node is a metadata node and the only coordinator. The others are brokers.
@@ -43,8 +43,10 @@ def nodes(tmp_path_factory):
     with secured_cluster(tmp_path_factory.mktemp("visibility"), brokers=2) as secured:
         nodes = Nodes(secured)
         with nodes.admin(COORDINATOR) as admin:
-            until(lambda: codes(admin.call(request("find_coordinator", 1, {"key": "g"}))) == {0})
-            until(lambda: codes(admin.call(request("list_groups", 4, {}))) == {0})
+            wait_until(
+                lambda: codes(admin.call(request("find_coordinator", 1, {"key": "g"}))) == {0}
+            )
+            wait_until(lambda: codes(admin.call(request("list_groups", 4, {}))) == {0})
         yield nodes
 
 
@@ -121,7 +123,7 @@ def test_a_regular_expression_behaves_as_if_hidden_topics_did_not_exist(nodes):
     seen, _ = nodes.topic("re.seen"), nodes.topic("re.hidden")
     with nodes.user(COORDINATOR, "re", "READ group:re", "READ topic:re.seen*") as client:
         member = Member(client, "re", "m", subscribed_topic_regex=r"re\..*")
-        until(lambda: member.poll() == {seen})
+        wait_until(lambda: member.poll() == {seen})
         member.poll()
         classic, consumer = descriptions(client, "re")
         assert codes((classic, consumer)) == {0}
@@ -136,11 +138,11 @@ def test_a_member_whose_regular_expression_matches_a_hidden_topic_keeps_rebalanc
     first, hidden = nodes.topic("go.seen1"), nodes.topic("go.hidden")
     with nodes.user(COORDINATOR, "go", "READ group:go", "READ topic:go.seen*") as client:
         member = Member(client, "go", "m", subscribed_topic_regex=r"go\..*")
-        until(lambda: member.poll() == {first})
+        wait_until(lambda: member.poll() == {first})
         second = nodes.topic("go.seen2")
-        until(lambda: member.poll() == {first, second})
+        wait_until(lambda: member.poll() == {first, second})
         nodes.secured.add_acls(acl("go", "READ", "topic:go.hidden"))
-        until(lambda: member.poll() == {first, second, hidden})
+        wait_until(lambda: member.poll() == {first, second, hidden})
 
 
 def test_group_descriptions_hide_a_topic_that_another_member_names(nodes):
@@ -149,7 +151,7 @@ def test_group_descriptions_hide_a_topic_that_another_member_names(nodes):
     permissions = "DESCRIBE group:named", "DESCRIBE topic:named.seen"
     with nodes.admin(COORDINATOR) as admin, nodes.user(COORDINATOR, "op", *permissions) as client:
         member = Member(admin, "named", "m", subscribed_topic_names=names)
-        until(lambda: member.poll() == ids)
+        wait_until(lambda: member.poll() == ids)
         assert all("named.hidden" in repr(one) for one in descriptions(admin, "named"))
         classic, consumer = descriptions(client, "named")
     assert (codes(classic), codes(consumer)) == ({0}, {TOPIC})
@@ -199,7 +201,7 @@ def test_authorized_operations_follow_the_acls_of_each_caller(nodes):
         }
         assert descriptions(admin, "ops")[0].authorized_operations == READ | DELETE | DESCRIBE
         nodes.secured.add_acls(acl("ops", "DESCRIBE"))
-        until(
+        wait_until(
             lambda: client.call(request("describe_cluster", 0, asked)).cluster_authorized_operations
         )
         assert operations(client) == (WRITE | DESCRIBE, DESCRIBE | IDEMPOTENT_WRITE)

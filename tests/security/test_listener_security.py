@@ -20,9 +20,9 @@ from millstream_server.runtime.network.node_secret import NODE_PROOF, NodeSecret
 from millstream_server.runtime.rpc.callers import LISTENER, PRINCIPAL
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.kafka_admin import KafkaAdmin
-from tests.fakes.reading import until
 from tests.security.kafka_clients import logged_in
 from tests.security.secured import TIMEOUT_S, Client, acl, error_from, secured_cluster
+from tests.waiting import wait_until
 
 WHO = pb.DescribeCallerRequest()
 TWO = {
@@ -153,7 +153,7 @@ def test_quotas_apply_on_a_named_listener_to_a_client_that_claims_to_be_a_node()
                 Client(first).metadata.ListTopics(request)
                 error = error_from(lambda: Client(second).metadata.ListTopics(request))
                 assert error.reason is Reason.THROTTLED
-            until(lambda: not error_from(lambda: Client(second).metadata.ListTopics(request)))
+            wait_until(lambda: not error_from(lambda: Client(second).metadata.ListTopics(request)))
 
 
 class TwoAuthorities:
@@ -229,7 +229,7 @@ def test_both_ports_of_a_named_listener_present_its_renewed_certificate(tls):
     grpc_address = tls.cluster.bootstrap_servers_of("EXTERNAL")
     assert not is_renewed(grpc_address)
     tls.outer.issue("external", *LOOPBACK, "renewed.example")
-    until(lambda: is_renewed(grpc_address))
+    wait_until(lambda: is_renewed(grpc_address))
     assert is_renewed(tls.cluster.kafka_bootstrap_of("EXTERNAL"))
 
 

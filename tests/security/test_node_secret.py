@@ -11,8 +11,8 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.runtime.network.node_secret import NODE_PROOF, NodeSecret
 from tests.fakes.broker_node import batch_of, produce_request
-from tests.fakes.reading import until
 from tests.security.secured import TIMEOUT_S, error_from, secured_cluster
+from tests.waiting import wait_until
 
 FORWARDED = (
     ("millstream-client", "ipv4:10.0.0.9:5"),
@@ -54,7 +54,7 @@ def test_even_a_super_user_cannot_call_an_internal_method(secured, proof):
 def test_even_a_super_user_cannot_write_to_an_internal_topic(secured, proof):
     # The first search for a coordinator creates the topic.
     find = metadata.FindCoordinatorRequest(group_id="g")
-    until(lambda: error_from(lambda: secured.admin.metadata.FindCoordinator(find)) is None)
+    wait_until(lambda: error_from(lambda: secured.admin.metadata.FindCoordinator(find)) is None)
     request = metadata.DescribeTopicsRequest(names=["__consumer_offsets"])
 
     def is_rejected():
@@ -64,7 +64,7 @@ def test_even_a_super_user_cannot_write_to_an_internal_topic(secured, proof):
         assert result.error
         return "only nodes may write" in result.message
 
-    until(is_rejected)
+    wait_until(is_rejected)
 
 
 @without_the_secret

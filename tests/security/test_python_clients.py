@@ -33,8 +33,9 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_server.cli.main import main
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.first_attempt import await_first_attempt
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +91,7 @@ class Polls:
         self.values, self.errors = [], []
 
     def until(self, condition):
-        until(lambda: self._poll() or condition())
+        wait_until(lambda: self._poll() or condition())
 
     def _poll(self):
         try:
@@ -226,7 +227,7 @@ def test_a_producer_reports_denials_and_recovers_after_a_grant(secured):
     with Producer(**settings(secured, token=token)) as producer:
         assert error_of_send(producer, "p.visible").operation == "IDEMPOTENT_WRITE"
         secured.add_acls(acl("writer", "WRITE", "topic:p.allowed"))
-        until(lambda: error_of_send(producer, "p.allowed") is None)
+        wait_until(lambda: error_of_send(producer, "p.allowed") is None)
         for name, operation in (("p.visible", "WRITE"), ("p.hidden", "DESCRIBE")):
             error = error_of_send(producer, name)
             assert (error.principal, error.operation) == ("User:writer", operation)
@@ -235,8 +236,8 @@ def test_a_producer_reports_denials_and_recovers_after_a_grant(secured):
             assert PermissionDeniedError(error.message).operation == operation
         producer.send_and_wait("p.allowed", "line")
         secured.add_acls(acl("writer", "WRITE", "topic:p.*"))
-        until(lambda: error_of_send(producer, "p.hidden") is None)
-        until(lambda: error_of_send(producer, "p.visible") is None)
+        wait_until(lambda: error_of_send(producer, "p.hidden") is None)
+        wait_until(lambda: error_of_send(producer, "p.visible") is None)
 
 
 def test_records_after_a_regained_permission_are_not_taken_for_duplicates(secured):
@@ -246,10 +247,10 @@ def test_records_after_a_regained_permission_are_not_taken_for_duplicates(secure
     with Producer(**settings(secured, token=secured.token("regainer"))) as producer:
         producer.send_and_wait("regained", "before")
         secured.remove_acls(rule)
-        until(lambda: "regained" not in producer._accumulator.topics)
+        wait_until(lambda: "regained" not in producer._accumulator.topics)
         assert error_of_send(producer, "regained").resource == "regained"
         secured.add_acls(rule)
-        until(lambda: error_of_send(producer, "regained", "after") is None)
+        wait_until(lambda: error_of_send(producer, "regained", "after") is None)
     assert stored(secured, "regained") == ["after", "before"]
 
 
@@ -326,9 +327,9 @@ def test_running_clients_work_again_when_the_token_file_is_replaced(secured, tmp
         polls = Polls(consumer)
         polls.until(lambda: polls.errors)
         assert isinstance(polls.errors[0], UnauthenticatedError)
-        until(lambda: isinstance(error_of_send(producer, "rotated"), UnauthenticatedError))
+        wait_until(lambda: isinstance(error_of_send(producer, "rotated"), UnauthenticatedError))
         path.write_text(issue(secured, "rotor").secret)
-        until(lambda: error_of_send(producer, "rotated", "second") is None)
+        wait_until(lambda: error_of_send(producer, "rotated", "second") is None)
         polls.until(lambda: "second" in polls.values)
 
 
@@ -384,7 +385,7 @@ async def test_a_tail_continues_with_the_next_token_of_an_async_callback(secured
         hits = aiter(tail)
         assert (await anext(hits)).value == b"first"
         await asyncio.to_thread(revoke, secured, issued[0])
-        await asyncio.to_thread(until, lambda: len(issued) > 1)
+        await asyncio.to_thread(wait_until, lambda: len(issued) > 1)
         async with AsyncProducer(**options) as producer:
             await producer.send_and_wait("tailed", "second")
         assert (await anext(hits)).value == b"second"
@@ -442,15 +443,15 @@ def test_the_handler_keeps_lines_until_it_may_write(secured, tmp_path, caplog, s
     with closing(MillstreamHandler(name, spool=spool, **settings(secured, token_file=path))) as to:
         to.setFormatter(logging.Formatter())
         to.handle(logging.makeLogRecord({"msg": "first"}))
-        until(lambda: "UNAUTHENTICATED" in caplog.text)
+        wait_until(lambda: "UNAUTHENTICATED" in caplog.text)
         path.write_text(token)
         to.handle(logging.makeLogRecord({"msg": "second"}))
         delivery = next(iter(to._shippers.values()))._delivery
-        until(lambda: getattr(delivery.error, "code", "") == "PERMISSION_DENIED")
+        wait_until(lambda: getattr(delivery.error, "code", "") == "PERMISSION_DENIED")
         files = [one for one in tmp_path.glob("spool/**/*") if one.is_file()]
         assert not any(token.encode() in one.read_bytes() for one in files)
         secured.add_acls(acl(name, "WRITE", f"topic:{name}"))
-        until(lambda: stored(secured, name) == ["first", "second"])
+        wait_until(lambda: stored(secured, name) == ["first", "second"])
 
 
 _FORKING = """

@@ -36,10 +36,10 @@ from millstream_server.kafka.port import limits as port_limits
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.security.quotas import accounts
 from tests.fakes.kafka_client import KafkaClient
-from tests.fakes.reading import until
 from tests.security.kafka_requests import codes, end_offset, produce
 from tests.security.kafka_requests import request as kafka_request
 from tests.security.secured import Client, error_from, secured_cluster
+from tests.waiting import wait_until
 
 VALUE = b"x" * 10_000
 # A request that no quota holds back normally completes within this time.
@@ -155,10 +155,12 @@ def test_a_throttled_handler_names_the_quota(secured, limit, monkeypatch, caplog
     options = {"bootstrap_servers": secured.addresses, "token": token, "memory_bytes": 4096}
     with closing(MillstreamHandler("chatty", **options)) as handler:
         handler.handle(logging.makeLogRecord({"msg": "line"}))
-        until(lambda: "because User:chatty has exceeded the quota producer_byte" in caplog.text)
+        wait_until(
+            lambda: "because User:chatty has exceeded the quota producer_byte" in caplog.text
+        )
         for _ in range(50):
             handler.handle(logging.makeLogRecord({"msg": "line"}))
-        until(lambda: "so far); User:chatty has exceeded" in caplog.text)
+        wait_until(lambda: "so far); User:chatty has exceeded" in caplog.text)
         limit()
 
 
@@ -177,7 +179,7 @@ def test_a_closed_connection_no_longer_counts(secured, limit):
         with grpc.insecure_channel(secured.addresses[0], own) as first:
             assert publish(Client(first, token), "connected") is None
             assert publish(Client(second, token), "connected").reason is Reason.THROTTLED
-        until(lambda: publish(Client(second, token), "connected") is None)
+        wait_until(lambda: publish(Client(second, token), "connected") is None)
 
 
 def test_automatically_created_partitions_count(secured, limit):
@@ -272,16 +274,16 @@ def test_a_kafka_producer_without_acks_is_slowed_down_and_loses_nothing(secured,
     secured.create_topic(topic)
     limit(producer_byte_rate=0.01)
     with KafkaClient(address) as reader, KafkaClient(address) as writer:
-        until(lambda: end_offset(reader, topic) == 0)
+        wait_until(lambda: end_offset(reader, topic) == 0)
         for _ in range(500):
             writer.send(produce(0, topic), answered=False)
         if closes:
             writer.close()
-        until(lambda: end_offset(reader, topic) > 0)
+        wait_until(lambda: end_offset(reader, topic) > 0)
         time.sleep(HELD_S)
         assert end_offset(reader, topic) == 1
         limit()
-        until(lambda: end_offset(reader, topic) == 500)
+        wait_until(lambda: end_offset(reader, topic) == 500)
 
 
 def test_a_kafka_connection_above_the_quota_is_closed(secured, limit):
@@ -300,7 +302,7 @@ def test_a_kafka_connection_above_the_quota_is_closed(secured, limit):
         assert not is_served()
         assert publish(secured.client(), "counted").metadata["quota"] == "connection_count"
         first.call(metadata)
-    until(is_served)
+    wait_until(is_served)
 
 
 def test_a_throttled_kafka_connection_is_neither_idle_nor_behind(tmp_path, monkeypatch):
@@ -312,7 +314,7 @@ def test_a_throttled_kafka_connection_is_neither_idle_nor_behind(tmp_path, monke
         "kafka.connections.max.idle.ms": 1000,
     }
     with secured_cluster(tmp_path, config=config) as secured:
-        until(lambda: publish(secured.admin, "slow") is None)
+        wait_until(lambda: publish(secured.admin, "slow") is None)
         entity, alter = pb.QuotaEntity(user=""), secured.admin.security.AlterQuotas
         alter(pb.AlterQuotasRequest(entity=entity, set={"producer_byte_rate": 0.01}))
         address, one = secured.cluster.kafka_bootstrap, produce(1, "slow")
@@ -376,7 +378,7 @@ def test_a_closed_connect_connection_no_longer_counts(secured, limit):
 
     limit(connection_count=1)
     for _ in range(3):
-        until(is_served)
+        wait_until(is_served)
 
 
 def test_a_forwarded_call_is_charged_only_by_the_node_that_received_it(tmp_path, monkeypatch):

@@ -11,8 +11,8 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.security.audit import SecurityAudit
 from millstream_server.security.serving import guard
-from tests.fakes.reading import until
 from tests.security.secured import acl, error_from, secured_cluster
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +56,7 @@ def test_audit_mode_keeps_logging_an_open_subscription(tmp_path, monkeypatch):
         topic_with_a_record(secured, "audited")
         responses = subscribe(secured.client(secured.token("reader")), "audited")
         logged.clear()
-        until(lambda: len(logged) >= 2)
+        wait_until(lambda: len(logged) >= 2)
         responses.cancel()
     assert set(logged) == {("Subscribe", "READ", "topic 'audited'")}
 

@@ -12,10 +12,11 @@ from millstream.v1.record_pb2 import RecordBatch
 from millstream_protocol.errors import Reason
 from millstream_server.runtime.rpc import audit
 from tests.cluster.plain_client import encode
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
 from tests.security.kafka_clients import logged_in
 from tests.security.kafka_requests import codes, produce, request
 from tests.security.secured import acl, error_from, secured_cluster
+from tests.waiting import wait_until
 
 STATE = "__transaction_state"
 INVALID_TOPIC, ID_DENIED = 17, 53
@@ -95,7 +96,7 @@ def test_the_minimal_acls_allow_records_and_offsets(secured, admin, producer, na
         assert read(consumer, 1) == ["first"]
         with producer.transaction():
             producer.send_offsets(consumer)
-        until(lambda: TopicPartition(name, 0) in admin.list_group_offsets(name))
+        wait_until(lambda: TopicPartition(name, 0) in admin.list_group_offsets(name))
 
 
 def test_another_user_cannot_add_to_an_open_transaction(secured, producer, name):

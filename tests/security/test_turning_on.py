@@ -16,9 +16,9 @@ from millstream_metadata.metadata_version import SECURITY_VERSION
 from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from tests.cluster.released import command, format_with, run_version, unpack_release
-from tests.cluster.replicated import wait_until
 from tests.cluster.rolling_restart import PARTITIONS, TOPIC, Load, restart
 from tests.security.secured import Client, acl
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

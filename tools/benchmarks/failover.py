@@ -35,6 +35,7 @@ from millstream.v1 import metadata_service_pb2_grpc as pb_grpc
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.metadata_calls import MetadataCalls
+from tests.waiting import until, wait_until
 from tools.figures import integer, print_result, progress
 
 _TOPIC = "failover"
@@ -113,7 +114,7 @@ class Failover:
         for number in range(rounds):
             for kind in wanted:
                 await kinds[kind]()
-                await self.until(self.all_ready)
+                await asyncio.to_thread(wait_until, self.all_ready)
                 shown = {name: round(values[-1]) for name, values in self.figures.items()}
                 progress(f"round {number + 1}/{rounds} {kind}: {shown}")
         await self.end()
@@ -135,7 +136,7 @@ class Failover:
 
         async def end() -> None:
             self._signal(leader, signal.SIGTERM)
-            await self.until(lambda: not self.cluster.is_running(leader.name))
+            await until(lambda: not self.cluster.is_running(leader.name), pause_s=_POLL_S)
             await asyncio.sleep(1)
             await asyncio.to_thread(self.cluster.restart, leader.name)
 
@@ -206,7 +207,7 @@ class Failover:
         heir = next(one for one in self._coordinators if one is not victim)
         lost = [group for group, owner in places.items() if owner is victim]
         member = Member(self.cluster.bootstrap_servers, lost[0])
-        await self.until(lambda: len(member.commits_s) > 3)
+        await until(lambda: len(member.commits_s) > 3, pause_s=_POLL_S)
         channel = grpc.aio.insecure_channel(heir.address)
         stub = group_grpc.GroupCoordinatorServiceStub(channel)
         killed_s = time.monotonic()
@@ -215,7 +216,7 @@ class Failover:
         await asyncio.gather(*(self._until_served(stub, group) for group in lost))
         served_s = time.monotonic()
         self.figures[f"{kind}_served_ms"].append(1000 * (served_s - killed_s))
-        await self.until(lambda: member.commits_s[-1] > served_s)
+        await until(lambda: member.commits_s[-1] > served_s, pause_s=_POLL_S)
         self.figures[f"{kind}_commit_gap_ms"].append(member.gap_ms(killed_s))
         member.stopping.set()
         await asyncio.to_thread(member.join)
@@ -266,12 +267,6 @@ class Failover:
     def all_ready(self) -> bool:
         """True if every node is ready."""
         return all(is_ready("127.0.0.1", node.admin_port) for node in self.cluster.plan.nodes)
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait for a condition."""
-        async with asyncio.timeout(_LIMIT_S):
-            while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - polls
-                await asyncio.sleep(_POLL_S)
 
     def _signal(self, node: NodePlan, number: signal.Signals) -> None:
         pid = self.cluster.pid(node.name)

@@ -17,12 +17,12 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.process_status import cpu_seconds, rss_megabytes
+from tests.waiting import wait_until
 from tools.figures import integer, print_result, progress
 
 _TOPIC_PARTITIONS_MAX = 500
@@ -101,8 +101,11 @@ class ManyPartitions:
     def _kill_one(self) -> float:
         name = self._brokers[0].name
         self._cluster.kill(name)
-        self._wait_until(
-            lambda: self._under_replicated() > 0, "the killed broker did not leave any ISR"
+        wait_until(
+            lambda: self._under_replicated() > 0,
+            "the killed broker to leave an ISR",
+            _POLL_S,
+            _LIMIT_S,
         )
         begin = time.monotonic()
         self._cluster.restart(name)
@@ -122,16 +125,7 @@ class ManyPartitions:
     # Partition state
 
     def _wait_in_sync(self) -> None:
-        self._wait_until(
-            lambda: self._under_replicated() == 0, "some replicas did not join the ISR"
-        )
-
-    def _wait_until(self, reached: Callable[[], bool], complaint: str) -> None:
-        deadline = time.monotonic() + _LIMIT_S
-        while not reached():
-            if time.monotonic() > deadline:
-                raise TimeoutError(complaint)
-            time.sleep(_POLL_S)
+        wait_until(lambda: self._under_replicated() == 0, "full ISRs", _POLL_S, _LIMIT_S)
 
     def _under_replicated(self) -> int:
         with Admin(bootstrap_servers=self._cluster.bootstrap_servers) as admin:

@@ -19,7 +19,7 @@ from pathlib import Path
 from millstream import Admin, Consumer, NewTopic, Producer
 from tests.cluster.machines.network import ISOLATED, Machines
 from tests.cluster.manual import Example
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 from tools.figures import integer, print_result, progress
 
 _PORT = 9092

@@ -1,13 +1,13 @@
 """Installs the frameworks, and runs their processes."""
 
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from millstream_server.local_cluster import NodeProcess
 from tests.programs import QUICK_JVM, quick_jvm_environment
+from tests.waiting import wait_until
 from tools.benchmarks.peers.install import program, run
 
 JOBS = Path(__file__).with_name("jobs")
@@ -68,16 +68,17 @@ class Process:
 
     def wait_until(self, subject: str, condition: Callable[[], bool]) -> None:
         """Wait for a condition. Raises CheckError on a timeout, or if the process exits first."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while True:
+
+        def check() -> bool:
             had_exited = not self._process.is_running
-            if condition():
-                return
-            if had_exited:
+            if not (holds := condition()) and had_exited:
                 raise self._failure(f"the process exited before {subject}")
-            if time.monotonic() > deadline:
-                raise self._failure(f"{TIMEOUT_S} s passed before {subject}")
-            time.sleep(_POLL_S)
+            return holds
+
+        try:
+            wait_until(check, pause_s=_POLL_S, timeout_s=TIMEOUT_S)
+        except TimeoutError as error:
+            raise self._failure(f"{TIMEOUT_S} s passed before {subject}") from error
 
     def stop(self) -> None:
         """Send SIGTERM, and wait until the process has exited. Raises CheckError."""

@@ -26,10 +26,10 @@ from millstream_server.cli.main import PROGRAM, app
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listener_syntax import OVERRIDABLE
-from tests.cluster.replicated import wait_until
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.kafka_admin import KafkaAdmin
+from tests.waiting import wait_until
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 UNITS = (

@@ -70,7 +70,7 @@ def main() -> int:
             progress(f"installing Kafka {Kafka.version}")
             Kafka.install(programs.absolute())
             result = _there_and_back(programs.absolute(), folder.absolute())
-        except (NotInstalledError, StartError, MigrationError) as error:
+        except (NotInstalledError, StartError, MigrationError, TimeoutError) as error:
             progress(f"the migration failed: {error}")
             return 1
     for difference in result["differences"]:

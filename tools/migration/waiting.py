@@ -1,19 +1,12 @@
 """The time limit of every step, and the error that stops the run."""
 
-import time
-from collections.abc import Callable
+from functools import partial
+
+from tests.waiting import wait_until
 
 TIMEOUT_S = 300
+until = partial(wait_until, pause_s=0.5, timeout_s=TIMEOUT_S)
 
 
 class MigrationError(Exception):
     """A step failed or did not finish in time."""
-
-
-def until(condition: Callable[[], bool], what: str) -> None:
-    """Wait until the condition holds. Raises MigrationError."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise MigrationError(f"waited {TIMEOUT_S} s for {what}")
-        time.sleep(0.5)

@@ -23,9 +23,9 @@ from millstream import Admin, NewTopic
 from tests.cluster.group_readers import Ledger, Reader, Writer
 from tests.cluster.machines.network import Machines
 from tests.cluster.manual import ROOT, Example, examples
-from tests.cluster.replicated import wait_until
 from tests.compatibility.stored import check_topic, read_commits
 from tests.kafka.traffic import CLIENTS, PARTITIONS, Traffic
+from tests.waiting import wait_until
 
 ADDRESSES = {1: "10.0.0.1", 2: "10.0.0.2", 3: "10.0.0.3"}
 LOCAL = "127.0.0.1:9092"

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.manual import Terminal
-from tests.cluster.replicated import wait_until
 from tests.programs import installed
+from tests.waiting import wait_until
 
 ISOLATED = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 _BRIDGE = "machines"

@@ -13,7 +13,7 @@ import pytest
 from millstream import Admin, InvalidRequestError, NewTopic, NodeInUseError
 from tests.cluster.machines.network import Machines
 from tests.cluster.manual import ROOT, Example, examples
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 INITIAL = {node_id: f"10.0.0.{node_id}" for node_id in (1, 2, 3)}
 BROKER = "10.0.0.9"

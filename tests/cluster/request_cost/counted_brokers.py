@@ -17,15 +17,14 @@ from tests.cluster.request_cost.counted_node import FUNCTIONS_FILE, RUNNING, TOT
 from tests.cluster.request_cost.single_records import SingleRecords
 from tests.cluster.request_cost.versions import (
     PARTITIONS,
-    BenchmarkError,
     Version,
     broker_pids,
     create_topic,
 )
+from tests.waiting import until
 
 TOPIC = "counted"
 _RECORDS_IN_SEQUENCE = 60
-_TIMEOUT_S = 60
 _POLL_S = 0.005
 
 
@@ -61,11 +60,11 @@ class CountedBrokers:
     async def _toggle(self, *, running: bool) -> None:
         for pid in self._pids:
             os.kill(pid, signal.SIGUSR2)
-        deadline = time.monotonic() + _TIMEOUT_S
-        while any(state[RUNNING] != running for state in self._states):
-            if time.monotonic() > deadline:
-                raise BenchmarkError("a broker did not react to the signal for its call counter")
-            await asyncio.sleep(_POLL_S)
+        await until(
+            lambda: all(state[RUNNING] == running for state in self._states),
+            "the brokers' call counters",
+            _POLL_S,
+        )
 
 
 @contextmanager

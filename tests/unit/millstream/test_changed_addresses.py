@@ -11,7 +11,7 @@ from millstream import AsyncAdmin, AsyncProducer, UnavailableError
 from millstream._producer import dispatcher
 from tests.fakes import consuming, fetch_broker
 from tests.fakes.broker import FakeBroker, FakeCluster, Fault
-from tests.fakes.waiting import LIMIT_S, until
+from tests.waiting import LIMIT_S, until
 
 HOUR_MS = 3_600_000
 VALUES = [b"%d" % number for number in range(50)]

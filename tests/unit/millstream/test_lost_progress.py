@@ -4,7 +4,8 @@ import pytest
 
 from millstream import Admin, Consumer, Producer, TopicPartition
 from millstream.testing import Cluster
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
+from tests.waiting import wait_until
 
 JOBS = TopicPartition("jobs", 0)
 
@@ -28,9 +29,9 @@ def test_an_exceeded_poll_interval_is_logged_and_named_in_the_history(cluster, c
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
     ):
         read(consumer, 1)
-        until(lambda: "max.poll.interval.ms" in caplog.text)
+        wait_until(lambda: "max.poll.interval.ms" in caplog.text)
         assert "lost jobs-0 in group 'g'" in caplog.text
-        until(lambda: "max.poll.interval.ms" in str(admin.describe_groups(["g"])[0].history))
+        wait_until(lambda: "max.poll.interval.ms" in str(admin.describe_groups(["g"])[0].history))
 
 
 def test_skipping_deleted_records_is_logged(cluster, caplog):

@@ -15,7 +15,8 @@ from millstream import (
     UnknownTopicError,
 )
 from millstream.testing import Cluster
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
+from tests.waiting import wait_until
 
 ORDERS = TopicPartition("orders", 0)
 NEW = [f"new{number}" for number in range(5)]
@@ -98,7 +99,7 @@ def test_a_record_for_a_partition_that_the_backup_lacks_fails_with_the_cause(sit
     with Admin(**site.options) as admin:
         admin.create_partitions({"orders": 2})
     with Producer(**site.options) as producer:
-        until(lambda: producer.partitions_for("orders") == [0, 1])
+        wait_until(lambda: producer.partitions_for("orders") == [0, 1])
         site.replace_data(meanwhile=lambda: receipts.append(producer.send("orders", partition=1)))
         with pytest.raises(UnknownPartitionError, match="restored from a backup"):
             receipts[0].result(60)
@@ -140,7 +141,7 @@ def test_a_consumer_returns_to_the_restored_commit_although_the_epochs_repeat(si
 @pytest.mark.parametrize("group_id", ["g", ""], ids=["member", "without a group"])
 def test_a_consumer_reads_an_emptied_cluster_from_the_start_despite_latest(site, group_id):
     with Consumer("orders", group_id=group_id, **site.options) as consumer:
-        until(lambda: consumer.consume(1, 0.05) or consumer.assignment())
+        wait_until(lambda: consumer.consume(1, 0.05) or consumer.assignment())
         assert consumer.position(ORDERS) == 1
         site.replace_data(empty=True)
         site.write(*NEW)

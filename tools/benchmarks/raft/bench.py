@@ -11,7 +11,6 @@ import random
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -25,6 +24,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from tests.cluster.process_status import cpu_seconds
 from tests.repository import ROOT
+from tests.waiting import until
 from tools.benchmarks.raft.voter import CLUSTER_ID
 from tools.figures import integer, print_result, progress
 
@@ -138,7 +138,11 @@ class Quorum:
     async def until_followed(self, restarted: VoterProcess) -> None:
         """Wait until a restarted voter has caught up with the leader's current applied index."""
         wanted = (await (await self.leader()).ask("status"))["applied"]
-        await _until(restarted, lambda status: status["applied"] >= wanted)
+
+        async def has_caught_up() -> bool:
+            return (await restarted.ask("status"))["applied"] >= wanted
+
+        await until(has_caught_up, pause_s=0.02, timeout_s=None)
 
     async def until_equal(self) -> dict[str, Any]:
         """Wait until all voters have the same applied index, and return the leader's status."""
@@ -148,13 +152,6 @@ class Quorum:
             if {status["applied"] for status in every} == {leader["applied"]}:
                 return leader
             await asyncio.sleep(0.02)
-
-
-async def _until(voter: VoterProcess, condition: Callable[[dict[str, Any]], bool]) -> None:
-    while True:
-        if condition(await voter.ask("status")):
-            return
-        await asyncio.sleep(0.02)
 
 
 async def measure_idle(quorum: Quorum, seconds: int) -> dict[str, Any]:

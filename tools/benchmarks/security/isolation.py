@@ -27,8 +27,8 @@ from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.runtime.rpc.errors import error_of
-from tests.fakes.reading import until
 from tests.security.secured import administered, secure_settings
+from tests.waiting import wait_until
 
 _QUOTA = 50_000
 _VALUE = b"x" * 1000
@@ -135,7 +135,7 @@ def _measure(secured: Any, pool: ProcessPoolExecutor, protocol: str, seconds: in
     alone_ms = _p99_ms(pool.submit(_run, light, 1, seconds).result())
     flood = pool.submit(_run, greedy, _GREEDY_RECORDS, seconds)
     # The start of the greedy client's process must not count as its effect on the light client.
-    until(lambda: _stored(secured, greedy.name))
+    wait_until(lambda: _stored(secured, greedy.name))
     begin_s = time.monotonic()
     beside_ms = _p99_ms(pool.submit(_run, light, 1, seconds).result())
     rate = _stored(secured, greedy.name) * len(_VALUE) / (time.monotonic() - begin_s)

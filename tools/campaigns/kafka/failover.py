@@ -26,6 +26,7 @@ from typing import Any
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster import LocalCluster
 from tests.kafka.traffic import CLIENTS, PARTITIONS, Traffic
+from tests.waiting import wait_until
 from tools.benchmarks.failover import spread
 from tools.figures import integer, print_result, progress
 
@@ -105,14 +106,13 @@ class Run:
         self._until(lambda: self._traffic.flows_after(later_s))
 
     def _until(self, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + _LIMIT_S
-        while not condition():
+        def check() -> bool:
             for client in self._clients:
                 if client.done():
                     client.result()
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{self._name} has made no progress for {_LIMIT_S} s")
-            time.sleep(0.05)
+            return condition()
+
+        wait_until(check, f"progress of {self._name}", timeout_s=_LIMIT_S)
 
 
 def main() -> int:

@@ -17,7 +17,7 @@ from millstream import (
     UnavailableError,
 )
 from tests.fakes.broker import FakeCluster
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 NOWHERE = "127.0.0.1:1"
 

@@ -32,7 +32,7 @@ from tests.fakes.consuming import (
     read,
 )
 from tests.fakes.fetch_broker import stored_batch
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 # --- reading ----------------------------------------------------------------------------------
 

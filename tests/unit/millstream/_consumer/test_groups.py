@@ -19,7 +19,7 @@ from tests.fakes.consuming import (
     poll_until,
     read,
 )
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 class Journal(RebalanceListener):

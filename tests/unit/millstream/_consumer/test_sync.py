@@ -16,6 +16,7 @@ from millstream._consumer.sync_consumer import Consumer
 from millstream._errors import ClientClosedError, LogTruncatedError, MillstreamError
 from tests.fakes.coordinator import FakeCoordinator
 from tests.fakes.fetch_broker import FakeBroker
+from tests.waiting import wait_until
 
 P0, P1 = (TopicPartition("logs", number) for number in range(2))
 
@@ -98,13 +99,6 @@ def server() -> Iterator[Server]:
     assert not set(left) - before
 
 
-def eventually(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
-
-
 def read(reader: Consumer, count: int) -> list[Any]:
     out: list[Any] = []
     deadline = time.monotonic() + 10
@@ -171,7 +165,7 @@ def test_heartbeats_go_on_while_the_application_is_busy(server: Server) -> None:
         reader.getone()
         member = server.coordinator.members["member-1"]
         before = member.heartbeats
-        eventually(lambda: member.heartbeats >= before + 3)
+        wait_until(lambda: member.heartbeats >= before + 3)
 
 
 def test_nothing_of_a_lost_partition_is_delivered(server: Server) -> None:
@@ -192,7 +186,7 @@ def test_nothing_of_a_lost_partition_is_delivered(server: Server) -> None:
             if len(offsets) == 3:
                 coordinator.mute = True
                 coordinator.refuse_joins = ["COORDINATOR_LOADING"] * 1000
-                eventually(lambda: not reader.assignment())
+                wait_until(lambda: not reader.assignment())
                 coordinator.refuse_joins = []
                 coordinator.mute = False
             if len(offsets) == 4:
@@ -313,7 +307,7 @@ def test_what_a_closed_call_has_is_returned_as_it_was_committed(server: Server) 
 
     thread = threading.Thread(target=consume)
     thread.start()
-    eventually(lambda: reader.position(P0) == 3)
+    wait_until(lambda: reader.position(P0) == 3)
     reader.close()
     thread.join(10)
     assert got == [0, 1, 2]

@@ -25,8 +25,8 @@ from millstream import (
     TransactionAbortedError,
 )
 from millstream.testing import Cluster
-from tests.cluster.replicated import wait_until
 from tests.fakes.transaction_world import LIMIT_S, World, values
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

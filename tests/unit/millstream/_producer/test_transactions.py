@@ -36,9 +36,9 @@ from millstream import (
 from millstream._client import methods
 from millstream.compat import confluent
 from millstream.testing import Cluster
-from tests.cluster.replicated import wait_until
 from tests.fakes.broker import FakeCluster
 from tests.fakes.transaction_world import LIMIT_S, World, copy, values
+from tests.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

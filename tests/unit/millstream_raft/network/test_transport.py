@@ -29,7 +29,7 @@ from millstream_server.metadata.servicer import RAFT_SERVICE
 from millstream_server.runtime.network.ports import ReservedPorts
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CLUSTER = "cluster"
 

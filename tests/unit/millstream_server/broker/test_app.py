@@ -22,7 +22,7 @@ from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFile, SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 StartBroker = Callable[..., Awaitable[BrokerNode]]
 

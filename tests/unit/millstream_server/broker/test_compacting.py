@@ -11,7 +11,7 @@ from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.compacting import keyed_batch, rows_of
 from tests.fakes.scripted_follower import ScriptedFollower
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CONFIG = with_config(compaction_interval_ms=20, upkeep_interval_ms=20)
 COMPACTED = {

@@ -11,7 +11,7 @@ from millstream_server.broker.fetch.fetch_stream import FetchStream
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.runtime.rpc.outlet import Outlet
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 PARTITIONS = 5
 

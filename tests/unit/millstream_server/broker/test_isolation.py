@@ -28,7 +28,8 @@ from tests.fakes.mixed_log import (
     UNSTABLE,
     mixed_log,
 )
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
+from tests.waiting import wait_until
 
 DEFAULT, UNCOMMITTED = pb.ISOLATION_LEVEL_UNSPECIFIED, pb.ISOLATION_LEVEL_READ_UNCOMMITTED
 EARLIEST, LATEST = pb.Position(earliest=True), pb.Position(latest=True)
@@ -252,5 +253,5 @@ def test_reading_a_partition_without_transactions_does_no_work_for_them(
         assert read(consumer, 1) == ["value"]
     assert subscribed(stub, "plain", start=EARLIEST, stop=LATEST) == {0: "value"}
     request = Requests("plain", bytes(16)).fetch(0, version=KAFKA_FETCH, isolation_level=1)
-    until(lambda: ask(kafka, request).records)
+    wait_until(lambda: ask(kafka, request).records)
     assert calls == []

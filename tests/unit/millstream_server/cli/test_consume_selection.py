@@ -8,7 +8,7 @@ import pytest
 from millstream import Admin, Producer
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 # The age in hours of each record of "logs.shop", in the order of their offsets.
 AGES = (9, 3, 8, 7, 1, 6)
@@ -87,7 +87,7 @@ def test_a_group_with_a_pattern_reads_topics_that_are_created_later(servers, run
         admin.create_topics(["jobs.first"])
 
         def create_later():
-            until(lambda: any(group.group_id == "jobs" for group in admin.list_groups()))
+            wait_until(lambda: any(group.group_id == "jobs" for group in admin.list_groups()))
             producer.send_and_wait("jobs.second", "new")
 
         created = pool.submit(create_later)

@@ -5,7 +5,7 @@ import pytest
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 COMPACTED = {
     "cleanup.policy": "compact",
@@ -32,7 +32,7 @@ def servers(quiet_nodes):
                 done = records and consumer.position(TopicPartition("state", 0)) == 3
                 return done and len(records) == 1
 
-        until(compacted)
+        wait_until(compacted)
         yield cluster.bootstrap_servers
 
 

@@ -7,8 +7,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.cluster.replicated import wait_until
 from tests.fakes.broker import FakeCluster, Fault
+from tests.waiting import wait_until
 
 # The command, with short periods, and with an SDK whose records expire almost at once by default.
 PROGRAM = """

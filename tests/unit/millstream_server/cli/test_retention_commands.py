@@ -16,7 +16,7 @@ from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from millstream_server.cluster.health_rules import ClusterFacts, RetentionFacts, find_problems
 from millstream_server.runtime.system.production import SystemClock
-from tests.cluster.replicated import wait_until
+from tests.waiting import wait_until
 
 DAY_MS = 86_400_000
 LOGS = TopicPartition("logs", 0)

@@ -16,7 +16,7 @@ from millstream_server.cli.local.sample.feed import SampleFeed
 from millstream_server.cli.local.sample.topics import TOPICS
 from millstream_server.cli.local.sample.traffic import EXAMPLE_REQUEST_ID, sample_lines
 from millstream_server.runtime.text.time_formats import parse_timestamp_ms
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 NOW_MS = 1_800_000_000_000
 HOUR_MS = 3_600_000
@@ -89,7 +89,7 @@ def test_a_restart_continues_the_sample_without_duplicating_its_history(servers,
     with Producer(bootstrap_servers=servers) as producer:
         producer.send_and_wait("logs.shop", "a late line", timestamp_ms=before[0])
     feed, _, messages = started(servers, tmp_path)
-    until(lambda: len(timestamps(servers, "logs.shop")) > len(before) + 1)
+    wait_until(lambda: len(timestamps(servers, "logs.shop")) > len(before) + 1)
     feed.stop()
     assert min(timestamps(servers, "logs.shop")[len(before) + 1 :]) > before[-1]
     assert messages.getvalue() == ""
@@ -110,6 +110,6 @@ def test_the_sample_stops_when_one_of_its_topics_is_deleted(servers, tmp_path):
     feed, _, messages = started(servers, tmp_path)
     with Admin(bootstrap_servers=servers) as admin:
         admin.delete_topics(["logs.shop"])
-        until(lambda: "the sample logs have stopped" in messages.getvalue())
+        wait_until(lambda: "the sample logs have stopped" in messages.getvalue())
         feed.stop()
         assert len(admin.list_topics()) == len(TOPICS) - 1

@@ -19,7 +19,7 @@ from millstream import (
 )
 from millstream.testing import Cluster
 from millstream_server.cli.main import main
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 HOUR_MS = 3_600_000
 UNCOMMITTED = "--isolation-level read_uncommitted"
@@ -62,7 +62,7 @@ class Operator:
             producer.send_and_wait(topic, b"plain")
 
     def wait_for_markers(self, name):
-        until(lambda: self.admin.describe_transaction(name).state.startswith("complete"))
+        wait_until(lambda: self.admin.describe_transaction(name).state.startswith("complete"))
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +104,7 @@ def producer(operator, name):
 
 def test_consume_ends_at_an_open_transaction_unless_it_reads_uncommitted(operator, producer, name):
     now_ms = time.time_ns() // 1_000_000 + 1
-    until(lambda: time.time() * 1000 > now_ms + 1)
+    wait_until(lambda: time.time() * 1000 > now_ms + 1)
     everything = ["committed", "aborted", "open", "plain"]
     for options in ("-e", "--last 4", f"--until {now_ms}", f"--since 1h --until {now_ms}"):
         result = operator.run(f"consume {name} {options}")
@@ -166,7 +166,7 @@ def test_a_marker_after_the_committed_offset_stops_counting_as_lag(operator, pro
         time.sleep(0.5)  # The coordinator measures the lag every ten seconds.
         return row["highWatermark"], row["lag"]
 
-    until(lambda: end_and_lag() == (7, 0))
+    wait_until(lambda: end_and_lag() == (7, 0))
 
 
 def test_an_open_transaction_is_listed_described_and_aborted(operator, producer, name):
@@ -224,19 +224,19 @@ def test_a_marker_that_an_unclean_election_lost_is_replaced_by_an_abort(quiet_no
         operator.words("partition elect orders:0 --unclean --yes")
         cluster.restart(leader)
         first = TopicPartition("orders", 0)
-        until(lambda: admin.list_offsets({first: OffsetSpec.latest()})[first].offset == 2)
+        wait_until(lambda: admin.list_offsets({first: OffsetSpec.latest()})[first].offset == 2)
 
         assert operator.words("consume orders -e") == []
         assert operator.json("transaction list") == []
         cluster.advance(601)
-        until(lambda: "over ten minutes (orders:0)" in operator.run("health").out)
+        wait_until(lambda: "over ten minutes (orders:0)" in operator.run("health").out)
         [hanging] = operator.json("transaction list --hanging")
         assert (hanging["topic"], hanging["startOffset"]) == ("orders", 0)
         assert operator.run("transaction abort --hanging --start-offset 1 --yes").code == 1
 
         assert operator.json("transaction abort --hanging --yes") == [hanging]
         assert operator.json("transaction list --hanging") == []
-        until(lambda: "held back" not in operator.run("cluster health").out)
+        wait_until(lambda: "held back" not in operator.run("cluster health").out)
         with operator.producer("billing") as producer, producer.transaction():
             producer.send("orders", b"next")
         operator.wait_for_markers("billing")

@@ -4,7 +4,7 @@ import asyncio
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 class SlowPlane:

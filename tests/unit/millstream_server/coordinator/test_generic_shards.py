@@ -14,7 +14,7 @@ from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntim
 from millstream_server.coordinator.shards.state_machine import RecordCodec, ShardResult
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.partition_log import FakePartitionLog
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 COUNTERS = ShardKind(
     topic="__counters",

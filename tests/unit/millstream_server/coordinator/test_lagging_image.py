@@ -18,7 +18,7 @@ from millstream_server.runtime.rpc.access import UNRESTRICTED
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CALL = Call(7, "client", Caller("", "127.0.0.1"), audit=GROUP_SERVICE.rows["DeleteOffsets"])
 # (topic, partition) that the coordinator's image lacks.

@@ -10,7 +10,7 @@ from millstream_metadata.metadata_version import LISTENERS_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 LISTENERS = (NamedListener("EXTERNAL", "a", 1, "b", 2), NamedListener("KAFKA", "", 0, "c", 3))
 FIELDS = {"listeners": listener_records(LISTENERS), "metadata_versions": own_report(0)}

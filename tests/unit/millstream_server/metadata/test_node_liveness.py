@@ -7,7 +7,7 @@ from prometheus_client import generate_latest
 
 from millstream_protocol.errors import Reason, ServiceError
 from tests.fakes.controller_bench import OTHER, ControllerBench, create
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 async def test_a_node_leads_only_once_its_image_holds_its_registration(

@@ -12,7 +12,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 TOPIC = images.topic_id(1)
 

@@ -14,7 +14,7 @@ from millstream_raft.raft_messages import FIRST_ENTRY
 from millstream_server.node.format import inspect_peers
 from tests.fakes.metadata_cluster import CLUSTER_ID
 from tests.fakes.metadata_quorum import Quorum
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_raft.directory_errors import ForeignDirectory
 from tests.fakes.metadata_quorum import Quorum
 from tests.fakes.raft_cluster import NodeStopped, stop_node
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 ADD, REMOVE, MOVE = public.QUORUM_CHANGE_ADD, public.QUORUM_CHANGE_REMOVE, public.QUORUM_CHANGE_MOVE
 

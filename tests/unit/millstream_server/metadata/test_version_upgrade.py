@@ -12,7 +12,7 @@ from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.errors import ServiceError
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 NEW = own_report(0)
 

@@ -19,7 +19,7 @@ from millstream_server.node.voter_reports import VoterReporter
 from millstream_server.runtime.network.channels import Dial
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.raft_cluster import stop_node
-from tests.fakes.waiting import LIMIT_S
+from tests.waiting import LIMIT_S
 
 GOOD = VoterReport("c", leader_id=1, term=5, commit_index=20, last_index=20, connected=frozenset())
 

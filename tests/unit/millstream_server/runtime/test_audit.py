@@ -18,7 +18,7 @@ from millstream.v1.group_coordinator_service_pb2 import ResetOffsetsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.services import PUBLIC_SERVICES, with_handlers
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 METHODS = {method.name: method for one in PUBLIC_SERVICES for method in one.descriptor.methods}
 CHANGING = {

@@ -18,7 +18,7 @@ from millstream_server.runtime.rpc.forwarding import call_options
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.rows import Row, Service
 from millstream_server.runtime.transport.forwarding import CLIENT
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
 NOT_SERVING = health_pb2.HealthCheckResponse.NOT_SERVING

@@ -9,7 +9,7 @@ from millstream_server.runtime.rpc.outlet import Outlet
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.transport.time_budget import Share
 from tests.fakes.time_budget import ManualBudget
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 class Sender:

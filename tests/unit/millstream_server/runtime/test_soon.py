@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from millstream_server.runtime.system.soon import Soon
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 async def test_jobs_run_later_in_order_and_a_waiting_job_runs_once() -> None:

@@ -15,7 +15,7 @@ from millstream_server.runtime.network.tls import TlsFiles
 from millstream_server.runtime.network.tls_renewal import RenewedTls, report_expiry
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CLUSTER, NODE = "c", 1
 EXPIRY = "millstream_certificate_expiry_timestamp_seconds"

@@ -20,6 +20,7 @@ from millstream_server.security.authentication.jwt.logins import JwtLogins
 from millstream_server.security.authentication.jwt.source import BYTES_MAX, read_jwks
 from tests.fakes.identity_provider import AUDIENCE, ISSUER, Provider, Signer, jwks_of
 from tests.fakes.manual_clock import ManualClock
+from tests.waiting import until
 
 OLD, NEW = Signer("old"), Signer("new")
 URL = "https://issuer.invalid/keys"
@@ -66,12 +67,6 @@ async def is_retriable(jwts, signer):
     with pytest.raises(ServiceError) as raised:
         await jwts.verify(signer.sign())
     return raised.value.reason is Reason.UNAVAILABLE
-
-
-async def eventually(condition):
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 @pytest.mark.parametrize(
@@ -215,7 +210,7 @@ async def test_a_response_that_never_ends_times_out_and_frees_the_thread(
     assert [line["event"] for line in lines] == ["cannot load the JWKS"]
     assert jwts.keys.is_failing
     # On a busy machine, the time can be up before the request is sent.
-    await eventually(lambda: closed.is_set() or not provider.requests)
+    await until(lambda: closed.is_set() or not provider.requests)
     monkeypatch.undo()
     provider.publish(OLD)
     clock.advance(PAUSE_MS)
@@ -278,7 +273,7 @@ async def test_a_removed_key_ends_its_logins(tmp_path, start, signers, message):
     jwts = start(config_of(file=path, **{"jwt.jwks.refresh.ms": 1000}))
     login = await jwts.verify(token)
     path.write_bytes(jwks_of(*(signer.jwk for signer in signers)))
-    await eventually(lambda: jwts.problem_of(login))
+    await until(lambda: jwts.problem_of(login))
     assert jwts.cached(token) is None
     with pytest.raises(ValueError, match=message):
         await jwts.verify(token)
@@ -319,7 +314,7 @@ async def test_a_node_that_starts_during_an_outage_retries_by_itself(provider, s
         jwts = start(config_of(provider.url))
         assert await is_retriable(jwts, OLD)
         provider.publish(OLD)
-        await eventually(lambda: lines[-1]["event"] == "JWKS loaded")
+        await until(lambda: lines[-1]["event"] == "JWKS loaded")
     assert (lines[0]["log_level"], lines[0]["effect"]) == ("warning", "JWT logins fail")
     assert await jwts.verify(OLD.sign())
 

@@ -9,7 +9,7 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=2_000)
 

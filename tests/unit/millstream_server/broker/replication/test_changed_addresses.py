@@ -10,7 +10,7 @@ from millstream.transport.resolver import Addresses, resolve
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 @pytest.fixture

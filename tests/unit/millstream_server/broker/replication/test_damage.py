@@ -14,7 +14,7 @@ from millstream_server.storage.model.errors import LogDamagedError, StorageError
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader, leader_frame
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 async def follow_one_record(leader: ScriptedLeader) -> None:

@@ -11,7 +11,7 @@ from millstream_server.broker.replicas.partition import Role
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import CATCH_UP, TAIL, ScriptedLeader, leader_frame
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 def offsets_and_epochs(node: BrokerNode) -> list[tuple[int, int]]:

@@ -12,7 +12,7 @@ from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import TAIL, ScriptedLeader, leader_frame
 from tests.fakes.slow_files import SlowFiles
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 MIB = 1 << 20
 

@@ -12,7 +12,7 @@ from millstream_server.broker.replicas.in_sync import InSyncSet
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=40, replica_lag_time_ms_max=10_000)
 

@@ -15,7 +15,7 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import CATCH_UP, TAIL, ScriptedFollower, records_in
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, drain_timeout_ms=200)
 Start = Callable[..., Awaitable[BrokerNode]]

@@ -16,7 +16,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.held_timers import HELD_S
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 ROOT = Path(__file__).resolve().parents[5]
 SERVICES = f"{ROOT}/services/millstream_server/"

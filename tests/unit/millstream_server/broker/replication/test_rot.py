@@ -17,7 +17,8 @@ from millstream_server.storage.model.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower
-from tests.unit.millstream_server.broker.replication.test_damage import reports, until
+from tests.unit.millstream_server.broker.replication.test_damage import reports
+from tests.waiting import until
 
 
 @pytest.fixture

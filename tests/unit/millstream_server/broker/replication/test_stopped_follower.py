@@ -11,7 +11,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import TAIL, ScriptedFollower
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 MIB = 1 << 20
 RECORD = bytes(100_000)

@@ -13,7 +13,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replication.session_pushes import FollowerCursor
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 HOUR_MS = 3_600_000
 

@@ -13,7 +13,7 @@ from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.broker_node import batch_of, produce_request
 from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
 from tests.fakes.transactional_logs import batches_of
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 @pytest.mark.parametrize("compression", ["producer", "gzip"])

@@ -12,7 +12,7 @@ from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.compacting import keyed_batch
 from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
 from tests.fakes.transactional_logs import batches_of, committed_rows, transactional
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 COMPACTED = {"cleanup.policy": "compact", "segment.bytes": "65536", "delete.retention.ms": "0"}
 

@@ -11,7 +11,7 @@ from millstream_protocol.v1.transaction_services_pb2_grpc import MarkerServiceSt
 from tests.fakes.broker_node import batch_of, produce_request, with_config
 from tests.fakes.scripted_joins import PRODUCER_ID, in_transaction, produce, write_marker
 from tests.fakes.slow_files import SlowFiles
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 AGE = "millstream_partition_open_transaction_age_seconds"
 LAG = "millstream_partition_last_stable_offset_lag"

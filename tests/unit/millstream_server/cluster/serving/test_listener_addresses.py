@@ -24,8 +24,9 @@ from millstream_server.runtime.rpc.listener_policy import ListenerPolicy
 from tests.fakes.kafka_admin import BROKER, KafkaAdmin
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.kafka_partitions import Requests, ask
-from tests.fakes.reading import read, until
+from tests.fakes.reading import read
 from tests.security.secured import Client, error_from
+from tests.waiting import wait_until
 
 TWO = "127.0.0.1:0,EXTERNAL://127.0.0.1:0"
 COORDINATOR, FIRST_BROKER, SECOND_BROKER = 1, 2, 3
@@ -93,7 +94,7 @@ def test_kafka_responses_have_the_addresses_of_the_listener_that_was_used(mapped
         def coordinator():
             return places(outside.ask("find_coordinator", coordinator_keys=("g",)).coordinators)
 
-        until(lambda: coordinator() == [("n1.example", 2)])
+        wait_until(lambda: coordinator() == [("n1.example", 2)])
         topics = [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]
         (voter,) = outside.ask("describe_quorum", topics=topics).nodes
         assert places(voter.listeners) == [("n1.example", 1)]
@@ -105,7 +106,7 @@ def test_kafka_responses_have_the_addresses_of_the_listener_that_was_used(mapped
 def test_kafkas_leader_hints_have_the_address_of_the_named_listener(mapped):
     topic = create_on(mapped, "hinted", SECOND_BROKER)
     with KafkaAdmin(mapped.kafka_bootstrap_of("EXTERNAL")) as outside:
-        until(lambda: not outside.topic("hinted").error_code)
+        wait_until(lambda: not outside.topic("hinted").error_code)
         for request in (topic.produce(kafka_batch([Sent()])), topic.fetch(0)):
             assert places(outside.call(request).node_endpoints) == [("n3.example", 2)]
 
@@ -152,21 +153,23 @@ def test_a_node_that_lacks_the_listener_causes_clear_errors_until_it_restarts_wi
             request = metadata.FindCoordinatorRequest(group_id="g")
             return error_from(lambda: stub.FindCoordinator(request))
 
-        until(lambda: [node.address for node in admin.describe_cluster().nodes][1] == address)
+        wait_until(lambda: [node.address for node in admin.describe_cluster().nodes][1] == address)
         missing = admin.describe_cluster().nodes[2].address
         assert missing == "node-3.has-no-listener.external.invalid:0"
-        until(lambda: "node 1, has no listener EXTERNAL" in coordinator_error().message)
+        wait_until(lambda: "node 1, has no listener EXTERNAL" in coordinator_error().message)
         with (
             Admin(bootstrap_servers=address, retries=0) as impatient,
             pytest.raises(MillstreamError, match=r"node-3\.has-no-listener\.external"),
         ):
             impatient.describe_log_dirs([SECOND_BROKER])
         assert places(kafka.ask("metadata", topics=[]).brokers) == [split_address(kafka_address)]
-        until(lambda: kafka.topic("far").partitions[0].error_code is ErrorCode.listener_not_found)
+        wait_until(
+            lambda: kafka.topic("far").partitions[0].error_code is ErrorCode.listener_not_found
+        )
         (found,) = kafka.ask("find_coordinator", coordinator_keys=("g",)).coordinators
         assert (found.port, found.error_code) == (-1, ErrorCode.coordinator_not_available)
         assert "has no listener EXTERNAL" in found.error_message
-        until(lambda: not ask(kafka, near.fetch(0)).error_code)
+        wait_until(lambda: not ask(kafka, near.fetch(0)).error_code)
         assert ask(kafka, near.fetch(0, rack_id="rack3")).preferred_read_replica == -1
 
         producer = stack.enter_context(Producer(bootstrap_servers=address))
@@ -180,7 +183,7 @@ def test_a_node_that_lacks_the_listener_causes_clear_errors_until_it_restarts_wi
         cluster.add_listener(SECOND_BROKER)
         assert waiting_record.result(120).offset == 0
         cluster.add_listener(COORDINATOR)
-        until(lambda: coordinator_error() is None)
+        wait_until(lambda: coordinator_error() is None)
 
 
 def test_the_health_check_names_the_nodes_that_lack_a_listener_inside_and_outside(capsys):
@@ -192,8 +195,8 @@ def test_the_health_check_names_the_nodes_that_lack_a_listener_inside_and_outsid
             text = "nodes 1 and 3 are missing the listener EXTERNAL"
             return text in capsys.readouterr().out and code == 0
 
-        until(lambda: is_reported(cluster.bootstrap_servers))
-        until(lambda: is_reported(outside))
+        wait_until(lambda: is_reported(cluster.bootstrap_servers))
+        wait_until(lambda: is_reported(outside))
 
 
 def test_below_metadata_version_4_a_named_listener_reports_why_it_does_not_work():

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import EMPTY_IMAGE, NamedListener
 from millstream_server.cluster.serving.listener_warnings import ListenerWarnings, find_gaps
-from tests.fakes import waiting
+from tests import waiting
 from tests.fakes.metadata_images import after, fence, image_with
 
 OWN = (NamedListener("EXTERNAL", "one", 1, "one", 2),)

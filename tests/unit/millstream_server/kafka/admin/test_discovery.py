@@ -7,7 +7,7 @@ from kio.schema.errors import ErrorCode
 
 from millstream.testing import Cluster
 from tests.fakes.kafka_admin import KafkaAdmin
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 @pytest.mark.parametrize("version", range(14))

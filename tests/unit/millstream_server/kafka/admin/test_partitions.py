@@ -3,7 +3,7 @@
 import pytest
 
 from millstream import Admin, Producer
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 def move(admin, name, replicas, number=0, **fields):

@@ -10,8 +10,8 @@ from millstream.v1 import transaction_service_pb2 as pb
 from millstream.v1.group_coordinator_service_pb2_grpc import GroupCoordinatorServiceStub
 from millstream.v1.transaction_service_pb2_grpc import TransactionServiceStub
 from millstream_server.runtime.rpc.errors import error_of
-from tests.fakes.reading import until
 from tests.kafka.schemas import versions
+from tests.waiting import wait_until
 
 
 class Transactional:
@@ -87,10 +87,10 @@ def test_a_grpc_offset_is_unstable_until_its_transaction_ends(producer):
     assert producer.fetch(stable=True) == "UNSTABLE_OFFSET_COMMIT"
     assert producer.fetch(stable=False) == []
     producer.end(commit=True)
-    until(lambda: producer.fetch(stable=True) == ["committed"])
+    wait_until(lambda: producer.fetch(stable=True) == ["committed"])
     assert not producer.add(metadata="aborted")
     producer.end(commit=False)
-    until(lambda: producer.fetch(stable=True) == ["committed"])
+    wait_until(lambda: producer.fetch(stable=True) == ["committed"])
 
 
 def test_a_grpc_commit_reports_its_invalid_offsets_and_an_unknown_member(producer):
@@ -117,7 +117,7 @@ def test_kafka_commits_an_offset_in_a_transaction_in_every_version(producer, ver
     assert not producer.add()  # This adds the group, like AddOffsetsToTxn.
     assert not producer.add_as_kafka(7, version)
     producer.end(commit=True)
-    until(lambda: producer.fetch_as_kafka(7) == [(7, 0), (-1, 0)])
+    wait_until(lambda: producer.fetch_as_kafka(7) == [(7, 0), (-1, 0)])
     producer.init()
     assert producer.add_as_kafka(8, version) is ErrorCode.invalid_producer_epoch
 

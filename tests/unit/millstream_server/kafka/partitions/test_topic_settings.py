@@ -14,6 +14,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.broker_service_pb2_grpc import BrokerServiceStub
 from tests.fakes.kafka_batches import MIB, Sent, kafka_batch, kafka_batches_in, read_by_kafka
 from tests.fakes.kafka_partitions import ask
+from tests.waiting import wait_until
 
 OLD_MS = 1_600_000_000_000
 
@@ -23,13 +24,6 @@ def cluster():
     config = {"log.cleaner.backoff.ms": 100, "log.retention.check.interval.ms": 100}
     with Cluster(config=config) as cluster:
         yield cluster
-
-
-def until(condition):
-    deadline_s = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline_s
-        time.sleep(0.05)
 
 
 def by_kafka(client, topic, end_offset):
@@ -71,7 +65,7 @@ def test_records_keep_the_timestamp_type_of_their_append(cluster, admin, client,
 
     for kind in kinds * 2:
         admin.alter_configs({topic.name: {"message.timestamp.type": kind}})
-        until(lambda kind=kind: produce() == kind)
+        wait_until(lambda kind=kind: produce() == kind)
         with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
             times.append(producer.send(topic.name, b"x", timestamp_ms=OLD_MS).result().timestamp_ms)
     assert [one.time_ms for _, one in by_kafka(client, topic, len(times))] == times
@@ -110,7 +104,7 @@ def test_records_of_10_mib_are_produced_compacted_and_fetched(cluster, client, n
         bootstrap_servers=cluster.bootstrap_servers, max_request_size=11 * MIB
     ) as producer:
         producer.send(topic.name, large, key=b"b").result()
-    until(lambda: by_kafka(client, topic, 1)[0][0] == 1)
+    wait_until(lambda: by_kafka(client, topic, 1)[0][0] == 1)
     assert [one.value == large for _, one in by_kafka(client, topic, 3)] == [True, True]
     assert [one.value == large for one in by_sdk(cluster, topic, 2)] == [True, True]
     assert [one.value == large for one in by_subscribe(cluster, topic)] == [True, True]
@@ -128,4 +122,4 @@ def test_a_fetch_skips_the_segments_that_compaction_has_emptied(client, new_topi
         assert offsets
         return offsets[0]
 
-    until(lambda: first_offset() == 14)
+    wait_until(lambda: first_offset() == 14)

@@ -9,7 +9,7 @@ from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from tests.fakes.kafka_admin import KafkaAdmin
 from tests.fakes.kafka_batches import Sent, changed, kafka_batch, kafka_batches_in
 from tests.fakes.kafka_partitions import ask
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 
 class Transactional:
@@ -17,7 +17,7 @@ class Transactional:
 
     def __init__(self, client, topic):
         self._client, self.topic = client, topic
-        until(lambda: not self.find_coordinator().error_code)
+        wait_until(lambda: not self.find_coordinator().error_code)
         self.producer_id = self.init()
 
     def find_coordinator(self):
@@ -30,7 +30,7 @@ class Transactional:
             responses.append(self._client.ask(api, 2, transactional_id=self.topic.name, **fields))
             return not responses[-1].error_code
 
-        until(succeeds)
+        wait_until(succeeds)
         return responses[-1]
 
     def init(self):
@@ -78,8 +78,8 @@ def test_a_batch_is_appended_only_while_its_partition_is_in_the_transaction(prod
     assert producer.send(0) == ErrorCode.none
     assert producer.start_offset() == 0
     producer.abort()
-    until(lambda: producer.start_offset() == -1)
-    until(lambda: producer.send(1) == ErrorCode.invalid_txn_state)
+    wait_until(lambda: producer.start_offset() == -1)
+    wait_until(lambda: producer.send(1) == ErrorCode.invalid_txn_state)
     assert producer.start_offset() == -1
 
 

@@ -28,7 +28,7 @@ from tests.fakes.kafka_batches import Sent, kafka_batch, kafka_batches_in, read_
 from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.kafka_partitions import Requests, results
 from tests.fakes.scripted_follower import ScriptedFollower
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 LATEST, MAX_TIMESTAMP = -1, -3
 

@@ -37,7 +37,7 @@ from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
 from tests.fakes.time_budget import ManualBudget
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 _MIB = 1024 * 1024
 _VERSIONS = ApiVersionsRequest(client_software_name="test", client_software_version="1")

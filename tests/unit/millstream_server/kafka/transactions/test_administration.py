@@ -7,7 +7,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.transactions.descriptions import owners_listed_by
 from tests.fakes.coordinator_node import CoordinatorCluster
 from tests.fakes.kafka_transactions import HOUR
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 
 def test_every_node_describes_an_open_transaction(client, at_broker):
@@ -60,7 +60,7 @@ def test_a_shard_without_an_owner_fails_the_listing():
 def test_an_abort_marker_aborts_the_whole_transaction(client, at_broker):
     client.add(("logs", 0), ("logs", 1))
     assert not at_broker.write_marker("logs", 0)
-    until(lambda: client.listed()[client.id] == "CompleteAbort")
+    wait_until(lambda: client.listed()[client.id] == "CompleteAbort")
     assert client.end(commit=True) == ErrorCode.invalid_producer_epoch
 
 

@@ -15,7 +15,7 @@ from millstream_server.kafka.transactions.pipelining import Overtaking
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 async def test_a_heartbeat_overtakes_a_transactional_request_but_another_one_does_not():

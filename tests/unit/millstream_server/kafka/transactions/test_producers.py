@@ -9,7 +9,7 @@ from millstream.testing import Cluster
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.transactions.errors import code_for
 from tests.fakes.kafka_transactions import HOUR, KafkaTransactions
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 LOGS = ("logs", 0)
 
@@ -18,7 +18,7 @@ LOGS = ("logs", 0)
 def test_a_producer_keeps_its_first_epoch_across_transactions(client, version):
     assert client.producer[1] == 0
     for commit in (True, False, True):
-        until(lambda: client.add(LOGS, version=min(version, 3)) == [0])
+        wait_until(lambda: client.add(LOGS, version=min(version, 3)) == [0])
         assert not client.add_group("readers", version)
         assert not client.end(commit=commit, version=version)
 

@@ -18,7 +18,7 @@ from millstream_server.kafka.transactions.local_coordinator import LocalCoordina
 from tests.fakes.frozen import frozen
 from tests.fakes.kafka_admin import KafkaAdmin
 from tests.fakes.kafka_groups import KafkaGroup
-from tests.fakes.reading import until
+from tests.waiting import wait_until
 
 LOGS = ("logs", 0)
 
@@ -74,7 +74,7 @@ def test_a_fenced_node_closes_its_kafka_connections():
     with Cluster(brokers=2) as cluster, KafkaAdmin(cluster.kafka_bootstrap) as old:
         old.topic("logs")
         with frozen(cluster, 2):
-            until(lambda: cluster._nodes[1]._node._view.image.nodes[2].fenced)
+            wait_until(lambda: cluster._nodes[1]._node._view.image.nodes[2].fenced)
         with pytest.raises(ConnectionError):
             old.receive_frame()
 
@@ -100,7 +100,7 @@ async def test_a_request_that_waits_for_its_shard_is_not_overtaken_by_its_retry(
 def test_a_forced_abort_does_not_hit_the_next_transaction(client, at_broker, monkeypatch):
     def begin_the_next():
         assert not client.end(commit=True)
-        until(lambda: client.add(LOGS) == [ErrorCode.none])
+        wait_until(lambda: client.add(LOGS) == [ErrorCode.none])
 
     async def list_slowly(coordinators, request):
         monkeypatch.undo()

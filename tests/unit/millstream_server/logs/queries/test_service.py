@@ -26,7 +26,7 @@ from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import random_query, random_records, record_of
-from tests.fakes.waiting import LIMIT_S, until
+from tests.waiting import LIMIT_S, until
 
 SMALL = with_config(
     search_chunk_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100

@@ -34,7 +34,7 @@ from millstream.transport.messages import prefix
 from millstream_server.runtime.transport import server_connection
 from millstream_server.runtime.transport.server import Server
 from tests.fakes.raw_http2 import REQUEST, RawClient
-from tests.fakes.waiting import LIMIT_S, until
+from tests.waiting import LIMIT_S, until
 
 MESSAGE_BYTES_MAX = 100_000
 

@@ -26,7 +26,7 @@ from millstream.transport.frames import (
 from millstream.transport.messages import prefix
 from millstream_server.runtime.transport.server import Server
 from tests.fakes.raw_http2 import REQUEST, RawClient
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 def message(stream_id: int, content: bytes) -> bytes:

@@ -15,7 +15,7 @@ from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.transport.server_call import Priority
 from tests.fakes.raw_http2 import REQUEST, RawClient
 from tests.fakes.time_budget import ManualBudget
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 class StoppableBudget(ManualBudget):

@@ -18,8 +18,8 @@ from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.raw_http2 import RawClient
-from tests.fakes.waiting import until
 from tests.security.stranger_traffic import GREETING, headers
+from tests.waiting import until
 
 LOGIN = (("authorization", "valid"),)
 # Tests wait for this lifetime to expire, but a login on a busy machine must also fit into it.

@@ -13,7 +13,7 @@ from millstream_server.runtime.transport.client_tasks import (
     yield_time_slice,
 )
 from tests.fakes.time_budget import ManualBudget
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 
 @pytest.fixture

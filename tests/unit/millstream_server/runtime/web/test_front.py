@@ -37,7 +37,7 @@ from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import LOOPBACK, Authority
 from tests.fakes.raw_http2 import RawClient
-from tests.fakes.waiting import until
+from tests.waiting import until
 
 ORIGIN = "https://app.example"
 BODY_BYTES_MAX = 10_000
