@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from millstream_server.cli.invocation.quantities import counted, format_size
+
 if TYPE_CHECKING:
     from millstream import Admin, TopicDeletion
 
@@ -29,20 +31,8 @@ def amount_to_delete(admin: "Admin", topic: str, changes: Mapping[str, str | Non
 def format_deletion(deletion: "TopicDeletion") -> str:
     """Return an amount such as ``about 1,000 records (1.2 MB)``."""
     count, missing = deletion.record_count, deletion.missing_partition_count
-    known = f"about {_counted(count, 'record')} ({format_size(deletion.size_bytes)})"
+    known = f"about {counted(count, 'record')} ({format_size(deletion.size_bytes)})"
     if not missing:
         return known if count else NOTHING
-    unknown = f"an unknown amount in {_counted(missing, 'partition')} that no leader reported"
+    unknown = f"an unknown amount in {counted(missing, 'partition')} that no leader reported"
     return f"{known}, and {unknown}" if count else unknown
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
-def format_size(size_bytes: int) -> str:
-    """Return a size in its largest decimal unit."""
-    for unit, size in (("TB", 10**12), ("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
-        if size_bytes >= size:
-            return f"{size_bytes / size:.1f} {unit}"
-    return f"{size_bytes} B"

@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from millstream_server.cli.invocation.quantities import counted, format_size
 from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.cli.logs.rendering.terminal_text import (
     CYAN,
@@ -21,16 +22,12 @@ _BAR_WIDTH_MAX = 30
 _COLUMN = re.compile(r"column \d+: ")
 
 
-def counted(number: int, noun: str) -> str:
-    """Return a number and a noun, such as ``1 hit`` or ``2,000 hits``."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
-
-
 def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Span]:
     """Return a progress bar that is narrower than ``width``, so that it can be redrawn in place."""
     total = progress.bytes_searched + progress.bytes_remaining
     share = progress.bytes_searched / total if total else 0.0
-    parts = [f"{int(100 * share):3}%", f"{_size(progress.bytes_searched)} of {_size(total)}"]
+    searched = f"{format_size(progress.bytes_searched)} of {format_size(total)}"
+    parts = [f"{int(100 * share):3}%", searched]
     if hits:
         parts.append(counted(hits, "hit"))
     bar_width = min(_BAR_WIDTH_MAX, width // 4)
@@ -57,7 +54,7 @@ def no_hits(topics: Sequence[str], progress: "SearchProgress") -> str:
     if progress.failures:
         partitions = f"{progress.partitions_total - len(progress.failures):,} of {partitions}"
         scope = f"the part of {scope} that could be searched"
-    size = _size(progress.bytes_searched)
+    size = format_size(progress.bytes_searched)
     return f"No hits in {scope}{times} (searched {size} in {partitions})."
 
 
@@ -71,11 +68,3 @@ def syntax_error(message: str, query: str, position: int, width: int) -> str:
         after = clipped(after, room - width_of(before))
     problem = visible(_COLUMN.sub("", message, count=1))
     return f"{problem}\n  {before}{after}\n  {' ' * width_of(before)}^"
-
-
-def _size(size_bytes: int) -> str:
-    size, unit = float(size_bytes), "bytes"
-    for larger in ("kB", "MB", "GB", "TB"):
-        if size >= 1000:
-            size, unit = size / 1000, larger
-    return f"{size:.0f} {unit}" if unit == "bytes" or size >= 100 else f"{size:.1f} {unit}"
