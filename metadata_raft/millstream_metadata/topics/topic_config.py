@@ -357,6 +357,15 @@ def min_insync_replicas(
 _Items = tuple[tuple[str, str], ...]
 
 
+def check_record_size(size: int, record_bytes_max: int) -> None:
+    """Raise ServiceError if the total size of a record's key, value and headers is too large."""
+    if size > record_bytes_max:
+        raise ServiceError(
+            Reason.RECORD_TOO_LARGE,
+            f"a record of {size} bytes exceeds max.message.bytes={record_bytes_max}",
+        )
+
+
 def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSettings:
     """The effective configuration of a topic with ``configs`` in a cluster with ``defaults``.
     Raises ServiceError INVALID_CONFIG if these were not validated before."""

@@ -29,8 +29,9 @@ from millstream.record.batch import (
     CODEC_MASK,
 )
 from millstream.record.compression import PayloadTooLargeError
+from millstream_metadata.topics.topic_config import check_record_size
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_record_size
+from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX
 from millstream_server.storage.batches import kafka_batches, kafka_records
 from millstream_server.storage.batches.kafka_batches import (
     CHECKED_FROM,

@@ -4,16 +4,14 @@ Records for a partition that another broker leads are forwarded to that broker, 
 """
 
 import asyncio
-from collections.abc import Collection, Coroutine, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from random import Random
-from typing import Any, TypeVar
 from zlib import crc32
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
-from millstream.transport.tracebacks import release_traceback
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -27,11 +25,10 @@ from millstream_server.cluster.node_calls import unless_fenced
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.runtime.transport.client_tasks import start_subtask
+from millstream_server.runtime.transport.client_tasks import results_of
 
 _DELTA_MS_MIN = -(1 << 31)
 _ACKS = frozenset(pb.Acks.values())
-_Result = TypeVar("_Result")
 
 
 def key_of(record: pb.PublishRecord) -> bytes | None:
@@ -40,17 +37,6 @@ def key_of(record: pb.PublishRecord) -> bytes | None:
     if kind is None:
         return None
     return record.key if kind == "key" else record.key_text.encode()
-
-
-async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Result]:
-    """Run calls concurrently, within the client's share of the time budget. If any fail, the error
-    of the first is raised after all have finished."""
-    tasks = [start_subtask(call) for call in calls]
-    outcomes = await asyncio.gather(*tasks, return_exceptions=True)
-    for task, outcome in zip(tasks, outcomes, strict=True):
-        if isinstance(outcome, ServiceError):
-            release_traceback(task)
-    return [task.result() for task in tasks]
 
 
 class Publishing:

@@ -32,6 +32,7 @@ from millstream.record.batch import (
     broker_fields_are_zero,
 )
 from millstream.record.compression import CODEC_NAMES
+from millstream_metadata.topics.topic_config import check_record_size
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.appends import IncomingBatch
 
@@ -251,15 +252,6 @@ def _check_record_sizes(records: Any, count: int, record_bytes_max: int) -> None
         return
     largest = total if count == 1 else _largest_record(records, count)
     check_record_size(largest, record_bytes_max)
-
-
-def check_record_size(size: int, record_bytes_max: int) -> None:
-    """Raise ServiceError if the total size of a record's key, value and headers is too large."""
-    if size > record_bytes_max:
-        raise ServiceError(
-            Reason.RECORD_TOO_LARGE,
-            f"a record of {size} bytes exceeds max.message.bytes={record_bytes_max}",
-        )
 
 
 def _largest_record(records: Any, count: int) -> int:

@@ -2,11 +2,12 @@
 budget, so a handler needs no code of its own to wait while the server is behind."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Sequence
 from contextvars import Context, ContextVar, copy_context
 from typing import Any, TypeVar
 
-from millstream.transport.tracebacks import without_tracebacks
+from millstream.transport.tracebacks import release_traceback, without_tracebacks
+from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.transport.time_budget import Share
 
 _Result = TypeVar("_Result")
@@ -32,6 +33,17 @@ def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
     return asyncio.get_running_loop().create_task(
         work if share is None else _Metered(share, work, new=False)
     )
+
+
+async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+    """Run calls concurrently, within the client's share of the time budget. If any fail, the error
+    of the first is raised after all have finished."""
+    tasks = [start_subtask(call) for call in calls]
+    outcomes = await asyncio.gather(*tasks, return_exceptions=True)
+    for task, outcome in zip(tasks, outcomes, strict=True):
+        if isinstance(outcome, ServiceError):
+            release_traceback(task)
+    return [task.result() for task in tasks]
 
 
 def time_is_up() -> bool:
