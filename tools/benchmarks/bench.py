@@ -37,7 +37,6 @@ from tools.benchmarks.bare_path import BarePath
 from tools.benchmarks.client import LATENCY_WARM_S
 from tools.benchmarks.client_process import run_client
 from tools.benchmarks.go_client import COUNTERPARTS, GO_CONSUME, run_go
-from tools.benchmarks.raw_client import RAW, RAW_CONSUME
 from tools.benchmarks.traffic import Traffic, traffic_of
 from tools.figures import integer, print_result, progress
 
@@ -95,7 +94,7 @@ class Bench:
 
     def run(self, workload: str, mode: str, **parameters: Any) -> dict[str, Any]:
         """Run a workload once. A consume workload reads the topic that was produced to last."""
-        if workload not in (*CONSUME, GO_CONSUME, RAW_CONSUME):
+        if workload not in (*CONSUME, GO_CONSUME):
             self._topic, self._unread = self.topic(f"bench-{next(self._numbers)}", mode), True
             run, self._produced = self._run(workload, **parameters)
             return run
@@ -119,8 +118,7 @@ class Bench:
         given |= self._credentials
         counted, before = traffic_of(self._cluster), broker_cpu(self._cluster)
         in_go = workload in COUNTERPARTS
-        module = "raw_client" if workload in RAW else "client"
-        run = run_go(workload, given) if in_go else run_client(module, workload, given)
+        run = run_go(workload, given) if in_go else run_client("client", workload, given)
         cpu = broker_cpu(self._cluster) - before
         traffic = traffic_of(self._cluster).since(counted)
         run["broker_cpu_us_per_record"] = round(cpu / _records(parameters) * 1e6, 2)

@@ -11,10 +11,10 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.released import unpack_release
 from tests.cluster.request_cost.versions import BenchmarkError
 from tests.repository import ROOT
-from tools.benchmarks.console.report import Report
-from tools.benchmarks.peers.table import advantages, rivals
+from tools.benchmarks.peers.measures import advantages, rivals
+from tools.benchmarks.report import Report
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
-from tools.benchmarks.transactions.report import verdicts
+from tools.benchmarks.transactions.goals import COLUMNS, add_goals, title
 
 
 def test_raw_senders_stop_at_a_rejected_request(tmp_path, request) -> None:
@@ -40,25 +40,30 @@ def test_large_records_are_compared_with_the_fastest_method_of_rabbitmq() -> Non
 
 def test_bench_transactions_reports_the_figures_that_miss_their_goals() -> None:
     results = {
-        "millstream": {"fsync_percent": [70, 85, 90]},
-        "millstream-kafka": {
-            "fsync_percent": [79],
-            "fsync_commit_p50_ms": [2],
-            "fsync_commit_p99_ms": [9],
-        },
-        "kafka": {"fsync_percent": [50], "fsync_commit_p50_ms": [3], "fsync_commit_p99_ms": [8]},
+        "millstream": {"percent": [70, 85, 90]},
+        "millstream-kafka": {"percent": [79], "commit_p50_ms": [2], "commit_p99_ms": [9]},
+        "kafka": {"percent": [50], "commit_p50_ms": [3], "commit_p99_ms": [8]},
     }
-    assert [line.split(":")[0] for line in verdicts(results)] == ["met", "MISSED", "met", "MISSED"]
+    report = Report()
+    for system, figures in results.items():
+        for figure, runs in figures.items():
+            report.add(title("fsync", figure), *runs, column=COLUMNS[system])
+    add_goals(report)
+    assert [goal["met"] for goal in report.goals] == [True, False, True, False]
 
 
-def test_bench_console_reports_the_figures_that_miss_their_goals() -> None:
+def test_a_report_prints_medians_ranges_and_missed_goals(capsys) -> None:
     report = Report()
     report.add("no goal", 5)
-    report.add("fast enough", 900, worst=1500, at_most=1000)
+    report.add("fast enough", 800, 900, 1500, at_most=1000)
     report.add("too slow", 1001, at_most=1000)
-    report.add("too few", 4000, at_least=4750)
+    report.at_least("too few", 4000, 4750)
     assert report.missed == ["too slow", "too few"]
-    assert report.table().count("MISSED") == 2
+    report.print()
+    printed = capsys.readouterr().out
+    assert "900 (800–1,500)" in printed
+    assert printed.count("MISSED") == 2
+    assert json.loads(printed.splitlines()[-1])["figures"]["value"]["no goal"] == [5]
 
 
 @pytest.mark.campaign

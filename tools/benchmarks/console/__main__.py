@@ -8,18 +8,16 @@ Variables:
 - RATE and SECONDS: the log lines per second during the live tail, and its duration.
 """
 
-import os
 import signal
 import sys
-import time
 
 from playwright.sync_api import Error as BrowserError
 
 from tests.console.browser import chromium
 from tools.benchmarks.console import first_picture, live_tail
 from tools.benchmarks.console.cluster import filled_node
-from tools.benchmarks.console.report import Report
-from tools.figures import integer, print_result
+from tools.benchmarks.report import Report
+from tools.figures import integer, selection
 
 _PARTS = ("size", "small", "large", "tail")
 _SMALL = {"partitions": 20, "groups": 5}
@@ -27,16 +25,14 @@ _SMALL = {"partitions": 20, "groups": 5}
 
 def main() -> None:
     """Run the chosen parts, and print a table and the result line."""
-    chosen = (os.environ.get("ONLY") or ",".join(_PARTS)).split(",")
-    if unknown := [name for name in chosen if name not in _PARTS]:
-        sys.exit(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(_PARTS)}")
+    chosen = selection("ONLY", _PARTS)
     large = {"partitions": integer("PARTITIONS", 2000), "groups": integer("GROUPS", 500)}
     repeat, rate, seconds = integer("REPEAT", 5), integer("RATE", 5000), integer("SECONDS", 60)
     if min(*large.values(), repeat, rate, seconds) < 1:
         sys.exit("PARTITIONS, GROUPS, REPEAT, RATE and SECONDS must be at least 1")
     # SIGTERM also stops the node and the browser.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    begin_s, report = time.monotonic(), Report()
+    report = Report()
     try:
         # The node comes first, because asyncio.run() cannot be used while Playwright runs.
         if {"size", "small", "tail"}.intersection(chosen):
@@ -52,10 +48,7 @@ def main() -> None:
                 first_picture.measure_pages(browser, address, "large", repeat, report)
     except (BrowserError, FileNotFoundError) as error:
         sys.exit(f"the measurement failed: {error}")
-    print(report.table())
-    sizes = {**large, "repeat": repeat, "rate": rate, "tail_seconds": seconds}
-    results = {"rows": report.rows, "missed": report.missed}
-    print_result({**sizes, "seconds": round(time.monotonic() - begin_s), **results})
+    report.print(**large, repeat=repeat, rate=rate, tail_seconds=seconds)
     sys.exit(1 if report.missed else 0)
 
 

@@ -1,11 +1,9 @@
 """Measures how much the console downloads, and how soon each page shows its content."""
 
-import statistics
-
 from playwright.sync_api import Browser
 
 from tools.benchmarks.console.pages import HISTOGRAM, LINES, opened
-from tools.benchmarks.console.report import Report
+from tools.benchmarks.report import Report
 
 _KILOBYTES_MAX = 400
 _PICTURE_MS_MAX = 1000
@@ -44,8 +42,7 @@ def measure_pages(
         for index, name in enumerate(pictures):
             values = [run[name] for run in runs]
             report.add(
-                f"{cluster} cluster, {name}, median ms",
-                statistics.median(values),
-                worst=max(values),
+                f"{cluster} cluster, {name}, ms",
+                *values,
                 at_most=None if index else _PICTURE_MS_MAX,
             )

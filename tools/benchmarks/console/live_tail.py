@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, CDPSession, Page
 from millstream import Admin, NewTopic
 from tests.repository import ROOT
 from tools.benchmarks.console.pages import HISTOGRAM, LINES, opened
-from tools.benchmarks.console.report import Report
+from tools.benchmarks.report import Report
 from tools.figures import progress
 
 _TOPIC = "logs.live"
@@ -93,14 +93,15 @@ def measure(browser: Browser, address: str, rate: int, seconds: int, report: Rep
                 producer.kill()
     if producer.returncode:
         raise RuntimeError(f"the producer exited with code {producer.returncode}")
-    report.add("tail, lines sent per second", float(output), at_least=_RATE_SHARE_MIN * rate)
+    report.at_least("tail, lines sent per second", float(output), _RATE_SHARE_MIN * rate)
     report.add("tail, CPU of the page's main thread, %", 100 * cpu_share)
     _report_samples(samples, report)
     for name, first in memory[0].items():
         values = [one[name] for one in memory]
         report.add(f"tail, {name} after {interval_s:.0f} s", first)
         limit = _GROWTH_MAX * first
-        report.add(f"tail, {name} at the end", values[-1], worst=max(values), at_most=limit)
+        report.add(f"tail, {name} at the end", values[-1], at_most=limit)
+        report.add(f"tail, {name} at the peak", max(values))
 
 
 def _record(page: Page, until_s: float) -> dict[str, list[float]]:
@@ -140,6 +141,7 @@ def _report_samples(samples: dict[str, list[float]], report: Report) -> None:
             raise RuntimeError(f"the page recorded no {name}")
         p99 = sorted(values)[len(values) * 99 // 100]
         report.add(f"tail, {name}, median ms", statistics.median(values))
-        report.add(f"tail, {name}, p99 ms", p99, worst=max(values), at_most=limit)
+        report.add(f"tail, {name}, p99 ms", p99, at_most=limit)
+        report.add(f"tail, {name}, longest ms", max(values))
     report.add("tail, tasks longer than 50 ms", len(samples["tasks"]))
     report.add("tail, longest of these tasks, ms", max(samples["tasks"], default=0))

@@ -27,10 +27,11 @@ import time
 from pathlib import Path
 
 from tools.benchmarks.peers.install import NotInstalledError, python_packages
+from tools.benchmarks.peers.measures import MEASURES, advantages, rivals
 from tools.benchmarks.peers.servers.peer import StartError
 from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
-from tools.benchmarks.peers.table import Figures, advantages, rivals, table
 from tools.benchmarks.peers.turn import ROWS, Settings, Turn
+from tools.benchmarks.report import Figures, table
 from tools.figures import integer, print_result, progress, selection
 
 
@@ -121,13 +122,13 @@ def main() -> int:
         for _ in range(repeat):
             for key in comparison.versions:
                 comparison.take_turn(key)
-    print(table(comparison.figures))
+    print(table(comparison.figures, MEASURES))
     if against_kafka := comparison.against_kafka():
         print("\nThe same clients on both systems (above 1, Millstream is better than Kafka):\n")
-        print(table(against_kafka))
+        print(table(against_kafka, MEASURES))
     if against_rivals := comparison.against_rivals():
         print("\nMillstream's own clients against its peers (above 1, Millstream is better):\n")
-        print(table(against_rivals))
+        print(table(against_rivals, MEASURES))
     print("\n" + "; ".join(comparison.versions.values()))
     for note in comparison.notes:
         print(note)

@@ -1,9 +1,9 @@
-"""``make bench NAME=search``: measures searches on one node, and says which targets they meet.
+"""``make bench NAME=search``: measures searches on one node, and says which goals they meet.
 
 Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median), SECONDS (the time
 per producer latency), ONLY (``speed`` or ``scaling``). The run needs grep, jq and temporary disk
 space of 2.3 times MEGABYTES, plus 700 MB. It fails if a search returns the wrong number of hits,
-but not if it misses a target.
+but not if it misses a goal.
 """
 
 import asyncio
@@ -24,12 +24,13 @@ from typing import Any
 
 from millstream import Admin, NewTopic, search
 from tests.cluster.embedded_node import EmbeddedNode
+from tools.benchmarks.report import Report
 from tools.benchmarks.search.latency import IDLE, producer_latencies_s
 from tools.benchmarks.search.lines import FIELD_FILTER, FIELD_QUERY, RARE_LITERAL, Lines
 from tools.benchmarks.search.loading import copied_to, send, send_as_kafka
-from tools.benchmarks.search.report import Report, WrongHitsError
 from tools.benchmarks.search.scaling import measure_scaling
-from tools.figures import integer, print_result, progress, selection
+from tools.benchmarks.search.timing import Timer, WrongHitsError
+from tools.figures import integer, progress, selection
 
 _MEGABYTES_MIN = 50
 _PARTITIONS = 3
@@ -47,10 +48,11 @@ _PARSING_QUERY = "NOT level=*"
 class Bench:
     """The measurements, on a node with the topics "large" and "tenth"."""
 
-    def __init__(self, node: EmbeddedNode, megabytes: int, report: Report) -> None:
+    def __init__(self, node: EmbeddedNode, megabytes: int, repeat: int, report: Report) -> None:
         self._node = node
         self._megabytes = megabytes
         self._report = report
+        self._timer = Timer(report, repeat)
         self._plain = node.folder / "plain.log"
         self._lines = Lines(round(time.time()) * 1000)
         self.count = self._lines.count_in(megabytes)
@@ -71,12 +73,12 @@ class Bench:
         ways = {"SDK, cold workers": sdk, "SDK, warm workers": sdk, "command line": command}
         for way, work in ways.items():
             name = f"newest {_NEWEST} errors, {way}"
-            seconds = self._report.timed(name, work, _NEWEST, once="cold" in way)
+            seconds = self._timer.timed(name, work, _NEWEST, once="cold" in way)
             self._report.at_most(f"{name}, seconds", seconds, 0.3)
 
     def rare_literal(self) -> None:
         """Find one line, with search and with grep."""
-        timed = partial(self._report.timed, hits=1, megabytes=self._megabytes)
+        timed = partial(self._timer.timed, hits=1, megabytes=self._megabytes)
         grep = f"grep -F {RARE_LITERAL}"
         plain = self._shell(f"{grep} {shlex.quote(str(self._plain))}")
         grep_s = timed("rare literal, grep -F on a plain file", plain)
@@ -90,7 +92,7 @@ class Bench:
     def field_query(self) -> None:
         """Find the errors of one service, with search and with jq."""
         hits = self._lines.field_hits(self.count)
-        timed = partial(self._report.timed, hits=hits, megabytes=self._megabytes)
+        timed = partial(self._timer.timed, hits=hits, megabytes=self._megabytes)
         jq = self._consumed_by(f"jq -c {shlex.quote(FIELD_FILTER)}")
         jq_s = timed("field query, consume | jq", jq, once=True)
         for way, work in self._ways(FIELD_QUERY).items():
@@ -105,7 +107,7 @@ class Bench:
             f"last five minutes, {size} MB topic": self._sdk(topic, FIELD_QUERY, since=since_ms)
             for topic, size in (("tenth", self._megabytes // 10), ("large", self._megabytes))
         }
-        tenth_s, large_s = self._report.timed_in_turns(works, hits)
+        tenth_s, large_s = self._timer.timed_in_turns(works, hits)
         name = "last five minutes, growth with a topic ten times larger"
         self._report.at_most(name, large_s / tenth_s, _GROWTH_MAX)
 
@@ -118,8 +120,8 @@ class Bench:
         for name, latencies_s in found.items():
             percentiles_ms = [1000 * one for one in statistics.quantiles(latencies_s, n=100)]
             p99_ms[name] = percentiles_ms[98]
-            figures = {"p50_ms": round(percentiles_ms[49], 2), "p99_ms": round(p99_ms[name], 2)}
-            self._report.add(f"producer, {name}", **figures, records=len(latencies_s))
+            self._report.add(f"producer, {name}, p50, ms", percentiles_ms[49])
+            self._report.add(f"producer, {name}, p99, ms", p99_ms[name])
         for name in queries:
             ratio = p99_ms[name] / p99_ms[IDLE]
             self._report.at_most(f"producer's p99, {name}, times the usual", ratio, 2)
@@ -141,7 +143,7 @@ class Bench:
                 ("field query", FIELD_QUERY, self._lines.field_hits(count)),
             ):
                 label = f"{name}, {megabytes:g} MB of {kind} batches"
-                self._report.timed(label, self._sdk(kind, query), hits, megabytes)
+                self._timer.timed(label, self._sdk(kind, query), hits, megabytes)
 
     def _topic(self, name: str) -> str:
         with Admin(bootstrap_servers=self._node.address) as admin:
@@ -181,12 +183,12 @@ def main() -> None:
         sys.exit(f"this benchmark needs {' and '.join(missing)}")
     # SIGTERM also stops the node and removes its gigabytes of data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    begin_s, report = time.monotonic(), Report(repeat)
+    report = Report()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
         node = EmbeddedNode(Path(folder))
         try:
             node.start()
-            bench = Bench(node, megabytes, report)
+            bench = Bench(node, megabytes, repeat, report)
             if "speed" in parts:
                 bench.load()
                 bench.newest_errors()
@@ -201,10 +203,7 @@ def main() -> None:
             sys.exit(str(error))
         finally:
             node.stop()
-    report.print_targets()
-    sizes = {"megabytes": megabytes, "lines": bench.count, "repeat": repeat}
-    results = {"rows": report.rows, "targets": report.targets}
-    print_result({**sizes, "seconds": round(time.monotonic() - begin_s), **results})
+    report.print(megabytes=megabytes, lines=bench.count, repeat=repeat)
 
 
 if __name__ == "__main__":

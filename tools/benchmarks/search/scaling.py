@@ -6,8 +6,9 @@ from pathlib import Path
 from millstream import Admin, NewTopic, Producer, search
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import cpu_seconds
+from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Lines
-from tools.benchmarks.search.report import Report, WrongHitsError
+from tools.benchmarks.search.timing import WrongHitsError
 from tools.figures import progress
 
 _PARTITIONS = (20, 200, 2000)
@@ -39,7 +40,7 @@ def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
             if (found := sum(1 for _ in results)) != hits:
                 raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
             cpu_s = _cpu_seconds_with_workers(node) - before_s
-            report.add(name, cpu_seconds=round(cpu_s, 2), hits=hits)
+            report.add(f"{name}, {hits:,} hits, CPU seconds", cpu_s)
             per_hit_s[order, partitions, hits] = cpu_s / hits
     (few_hits, many_hits), fewest, most = _HITS, _PARTITIONS[0], _PARTITIONS[-1]
     for order in _ORDERS:

@@ -7,7 +7,7 @@ from statistics import median
 from typing import Any, TypeVar
 
 from tests.cluster.request_cost.versions import CHECKOUT, Version
-from tools.benchmarks.tables import ABSENT, cell, markdown, number
+from tools.benchmarks.report import number, table
 from tools.figures import progress
 
 KAFKA = "Kafka"
@@ -50,14 +50,15 @@ class Comparison:
         """Return the rows that were measured, in the order of their titles."""
         names = [version.name for version in self.versions]
         peers = [KAFKA] if self.kafka else []
-        rows = [["", *names, "ratio", *peers]]
-        for row, title in titles.items():
-            if runs := self._figures.get(row):
-                ratio = self._ratio(row)
-                cells = [cell(runs.get(column, ())) for column in (*names, *peers)]
-                cells.insert(len(names), ABSENT if ratio is None else number(ratio))
-                rows.append([title, *cells])
-        return markdown(rows)
+        columns: dict[str, dict[str, list[float]]] = {
+            name: {} for name in (*names, "ratio", *peers)
+        }
+        for row, runs in self._figures.items():
+            for column, values in runs.items():
+                columns[column][row] = values
+            if (ratio := self._ratio(row)) is not None:
+                columns["ratio"][row] = [ratio]
+        return table(columns, titles)
 
     def results(self) -> dict[str, Any]:
         """Return the medians, the ratio and the single runs of each row, for the result line."""

@@ -17,7 +17,6 @@ import os
 import signal
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -27,8 +26,9 @@ from pathlib import Path
 from tools.benchmarks.client_process import run_client
 from tools.benchmarks.peers.install import NotInstalledError, python_packages
 from tools.benchmarks.peers.systems import SYSTEMS
-from tools.benchmarks.transactions.report import COLUMNS, MODES, Results, table, verdicts
-from tools.figures import integer, print_result, progress, selection
+from tools.benchmarks.report import Report
+from tools.benchmarks.transactions.goals import COLUMNS, MODES, add_goals, title
+from tools.figures import integer, progress, selection
 
 _CLIENTS = {
     "millstream": "millstream_blocking",
@@ -75,22 +75,20 @@ class System:
             "topic": f"bench{next(self._topics)}",
             "seconds": seconds,
         }
-        row = run_client("transactions.workload", workload, parameters)
-        figures = "  ".join(f"{name}={value:,.2f}" for name, value in row.items())
-        progress(f"{COLUMNS[self.key]}, {label}: {figures}")
-        return row
+        progress(f"{COLUMNS[self.key]}, {label}: {workload}")
+        return run_client("transactions.workload", workload, parameters)
 
 
-def _measure(systems: list[System], repeat: int, seconds: int, failures: list[str]) -> Results:
-    results: Results = {system.key: {} for system in systems}
+def _measure(
+    systems: list[System], repeat: int, seconds: int, report: Report, failures: list[str]
+) -> None:
     for mode in MODES:
         for system in systems if mode == "fsync" else ():
             system.servers.sync_writes()
         for workload, _, system in product(("latency", "throughput"), range(repeat), systems):
             with _noting_failure(system.key, failures):
                 for name, value in system.run(workload, seconds, mode).items():
-                    results[system.key].setdefault(f"{mode}_{name}", []).append(value)
-    return results
+                    report.add(title(mode, name), value, column=COLUMNS[system.key])
 
 
 @contextmanager
@@ -105,7 +103,7 @@ def _noting_failure(key: str, failures: list[str]) -> Iterator[None]:
 def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
     repeat, seconds = integer("REPEAT", 3), integer("SECONDS", 2)
-    begin_s = time.monotonic()
+    report = Report()
     systems: list[System] = []
     failures: list[str] = []
     with ExitStack() as stack:
@@ -118,26 +116,10 @@ def main() -> int:
                 system = System(key, programs, stack)
                 system.warm_up(seconds)
                 systems.append(system)
-        results = _measure(systems, repeat, seconds, failures)
+        _measure(systems, repeat, seconds, report, failures)
     versions = {system.key: system.version for system in systems}
-    print(
-        table(results),
-        "",
-        *verdicts(results),
-        "",
-        "; ".join(versions.values()),
-        *failures,
-        sep="\n",
-    )
-    print_result(
-        {
-            "repeat": repeat,
-            "versions": versions,
-            "failures": failures,
-            "figures": results,
-            "seconds": round(time.monotonic() - begin_s, 1),
-        }
-    )
+    add_goals(report)
+    report.print(*versions.values(), *failures, repeat=repeat, versions=versions, failures=failures)
     return 1 if failures else 0
 
 

@@ -1,9 +1,9 @@
-"""Formats the results as a table with a row per measurement and a column per client library."""
+"""Names the measurements, and compares Millstream's figures with those of its peers."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
-from tools.benchmarks.tables import cell, markdown
+from tools.benchmarks.report import Figures
 
 # Titles of the rows.
 MEASURES = {
@@ -22,7 +22,6 @@ MEASURES = {
     "gap_s": "longest gap after `kill -9` of a leader, s",
 }
 _PRODUCE_1K = ("produce_1k_mb_per_s", "produce_1k_bulk_mb_per_s")
-Figures = Mapping[str, Sequence[float]]
 
 
 def advantages(ours: Figures, theirs: Figures) -> Figures:
@@ -54,12 +53,3 @@ def rivals(columns: Mapping[str, Figures]) -> dict[str, Figures]:
             dict.fromkeys(_PRODUCE_1K, max(methods, key=statistics.median)) if methods else {}
         ),
     }
-
-
-def table(columns: Mapping[str, Figures]) -> str:
-    """Return the table as Markdown. ``columns`` holds the results of each client library."""
-    rows = [["", *columns]]
-    for measure, title in MEASURES.items():
-        if any(measure in figures for figures in columns.values()):
-            rows.append([title, *(cell(figures.get(measure, ())) for figures in columns.values())])
-    return markdown(rows)
