@@ -5,7 +5,8 @@
     surface.json    the names and options that programs and scripts could rely on
 
 ``python -m tests.compatibility.release NAME`` takes a snapshot of this tree. Run it for every
-release, and whenever a stored format changes.
+release, and whenever a stored format changes. The snapshot of a development version has no surface,
+because only a release promises one.
 """
 
 import gzip
@@ -14,6 +15,7 @@ import sys
 import tarfile
 import tempfile
 import time
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -25,10 +27,12 @@ from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
+from tests.repository import ROOT
 from tests.waiting import wait_until
 
 RELEASED = Path(__file__).parent / "released"
 NAMES = sorted(path.name for path in RELEASED.iterdir())
+RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/surface.json"))
 
 
 def unpack(name: str, folder: Path) -> None:
@@ -65,7 +69,7 @@ def store_membership(address: str) -> None:
 
 
 def keep(name: str, working: Path) -> None:
-    """Save a snapshot of this tree's stored data and public surface under a new name."""
+    """Save a snapshot of this tree under a new name."""
     ports = ReservedPorts()
     port = ports.take()
     node = EmbeddedNode(
@@ -97,8 +101,9 @@ def keep(name: str, working: Path) -> None:
     with tarfile.open(folder / "data.tgz", "w:gz") as packed:
         packed.add(working / "data", "data")
     (folder / "stored.json.gz").write_bytes(gzip.compress(json.dumps(stored).encode()))
-    surface = json.dumps(describe(), indent=0, sort_keys=True)
-    (folder / "surface.json").write_text(surface + "\n")
+    if ".dev" not in tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]:
+        surface = json.dumps(describe(), indent=0, sort_keys=True)
+        (folder / "surface.json").write_text(surface + "\n")
 
 
 if __name__ == "__main__":

@@ -16,14 +16,13 @@ from millstream import (
     TopicPartition,
 )
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
+from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_transactions
 from tests.compatibility.surface import describe, missing
 
-released = pytest.mark.parametrize("name", NAMES)
 CENTURY_MS = 100 * 365 * 86_400_000
 # The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.
 PICKLED = (
@@ -35,7 +34,7 @@ PICKLED = (
 )
 
 
-@released
+@pytest.mark.parametrize("name", RELEASES)
 def test_nothing_that_programs_rely_on_is_gone(name: str) -> None:
     assert missing(surface_of(name), json.loads(json.dumps(describe()))) == []
 
@@ -105,7 +104,7 @@ def test_every_public_class_can_be_pickled_by_its_name() -> None:
             assert pickle.loads(pickle.dumps(public)) is public
 
 
-@released
+@pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("killed", [False, True], ids=["stopped", "killed"])
 def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
