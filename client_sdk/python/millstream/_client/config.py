@@ -82,9 +82,9 @@ class ClientConfig:
         16 * 1024 * 1024, "Largest gRPC message sent or received.", minimum=64 * 1024
     )
     tune_malloc: bool = key(
-        True,
-        "Tune glibc's allocator (with mallopt, once per process) to keep large buffers on "
-        "the heap. Large batches then need less CPU, but the process keeps up to 128 MiB of "
+        False,
+        "Tune glibc's allocator for the whole process, to keep large buffers on the heap. A busy "
+        "producer then needs about 10 to 20% less CPU, but the process keeps up to 128 MiB of "
         "freed memory. Has no effect without glibc.",
     )
     security_protocol: str = key(

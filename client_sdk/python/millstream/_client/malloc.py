@@ -2,9 +2,9 @@
 
 By default, glibc requests every block above 128 KiB from the kernel, and returns it when it is
 freed. A message of 256 KiB then costs 64 page faults when it is received, and 64 when it is sent.
-With this tuning, on 2 cores, bare gRPC receives such messages at 520 instead of 160 MB/s, and sends
-them at 720 instead of 240 MB/s. A producer of 1 KiB records uses 5 to 10% less CPU. In exchange,
-the process keeps freed memory up to the trim threshold. ``tune.malloc=false`` disables the tuning.
+The tuning saves a producer about 0.1 µs of CPU time per record of 200 bytes, and 0.6 µs per record
+of 1 KiB. In exchange, the whole process keeps freed memory up to the trim threshold, so the
+application must ask for it with ``tune.malloc=true``.
 """
 
 import ctypes

@@ -5,12 +5,6 @@ close handlers. A handler that sends log lines waits for the SDK's threads then,
 must not wait for the lock.
 """
 
-from millstream._loggers.lock_free import get_logger
+from millstream._loggers.lock_free import get_logger, make_library_loggers_lock_free
 
-__all__ = ["get_logger"]
-
-
-# These libraries and the transport also log on the SDK's threads. For example, hpack logs every new
-# header.
-for _name in ("asyncio", "hpack.hpack", "hpack.table", "millstream.transport.client_call"):
-    get_logger(_name)
+__all__ = ["get_logger", "make_library_loggers_lock_free"]

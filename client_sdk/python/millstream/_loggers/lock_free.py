@@ -12,6 +12,13 @@ def get_logger(name: str) -> logging.Logger:
     return logger
 
 
+def make_library_loggers_lock_free() -> None:
+    """Change the loggers of the libraries that log on the SDK's threads. For example, hpack logs
+    every new header. They belong to the application, so only the logging handler calls this."""
+    for name in ("asyncio", "hpack.hpack", "hpack.table"):
+        get_logger(name)
+
+
 def _is_enabled_for(logger: logging.Logger, level: int) -> bool:
     if logger.disabled or logger.manager.disable >= level:
         return False

@@ -12,6 +12,7 @@ from millstream._client.config import ProducerConfig
 from millstream._client.fork import watch_forks
 from millstream._client.options import ProducerOptions
 from millstream._errors import InvalidConfigError
+from millstream._loggers import make_library_loggers_lock_free
 from millstream.logging.delivery import import_codecs
 from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
@@ -88,6 +89,7 @@ class MillstreamHandler(logging.Handler):
         self._late_lines = LateLines(self._config.new_spool(Trouble()))
         super().__init__(level)
         self.setFormatter(self._config.formatter)
+        make_library_loggers_lock_free()
         watch_forks(self)
         process_exit.watch_frameworks()
         if uncaught_exceptions:

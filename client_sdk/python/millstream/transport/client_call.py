@@ -5,12 +5,12 @@ after an error raises that error, and writing to a finished call raises InvalidS
 """
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Callable, Generator
 from typing import Any, Protocol
 
 import grpc
 
+from millstream._loggers import get_logger
 from millstream.transport.client_connection import ClientConnection
 from millstream.transport.frames import ErrorCode
 from millstream.transport.header_fields import (
@@ -23,7 +23,7 @@ from millstream.transport.header_fields import (
 from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
 
-_log = logging.getLogger(__name__)
+_log = get_logger(__name__)
 _S = grpc.StatusCode
 _EOF = grpc.aio.EOF
 # The status of a call whose stream the server has reset (gRPC over HTTP/2, "Errors").
