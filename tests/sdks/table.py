@@ -1,4 +1,4 @@
-"""The table of scenarios and languages, as the tests print it and the manual keeps it."""
+"""The table of scenarios and languages, which the tests print at the end of a run."""
 
 import re
 

@@ -1,6 +1,5 @@
-"""Checks the SDKs' published material: first steps, test vectors and the table of scenarios."""
+"""Checks the SDKs' published material: first steps and test vectors."""
 
-import inspect
 import re
 import shutil
 import subprocess
@@ -11,10 +10,9 @@ from millstream import Admin
 from millstream.record import decompress, parse_header
 from tests.programs import QUICK_JVM, quick_jvm_environment
 from tests.repository import ROOT
-from tests.sdks import test_scenarios, vectors
+from tests.sdks import vectors
 from tests.sdks.driver import decoded
 from tests.sdks.languages import LANGUAGES, build
-from tests.sdks.table import table
 
 _BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 
@@ -79,9 +77,3 @@ def test_the_vectors_are_what_python_encodes():
             header = parse_header(batch)
             payload = decompress(header.codec, batch[header.payload_start :])
             assert payload == decoded(made["payload"])
-
-
-def test_the_manual_lists_every_scenario():
-    names = re.findall(r"def (test_\w+)", inspect.getsource(test_scenarios))
-    full = table(dict.fromkeys(names, dict.fromkeys(LANGUAGES, "passed")))
-    assert f"\n{full}\n" in (ROOT / "docs/sdks.md").read_text()

@@ -1,6 +1,6 @@
 """The scenarios that every SDK must pass, run against real nodes.
 
-Each test is a row of the table in the manual, so its name is written for the manual's readers.
+Each test is a row of the table that ``make test NAME=conformance`` prints.
 """
 
 import itertools

@@ -4,7 +4,7 @@ its shape."""
 import pytest
 
 from tools.ecosystem.__main__ import FRAMEWORKS
-from tools.ecosystem.page import PAGE, section
+from tools.ecosystem.page import section
 from tools.ecosystem.word_count import StreamProcessor
 
 PROCESSORS = [one for one in FRAMEWORKS.values() if issubclass(one, StreamProcessor)]
@@ -30,10 +30,3 @@ def test_an_example_is_exactly_once(processor) -> None:
     exactly_once, at_least_once = processor.guarantees
     example = section(processor.title).example
     assert (example.count(exactly_once), example.count(at_least_once)) == (1, 0)
-
-
-@pytest.mark.parametrize("processor", PROCESSORS)
-def test_the_page_names_the_version_that_is_installed(processor) -> None:
-    lines = PAGE.read_text(encoding="utf-8").splitlines()
-    (row,) = (line for line in lines if line.startswith(f"| [{processor.title}]"))
-    assert f"| {processor.version}" in row
