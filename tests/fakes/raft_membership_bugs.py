@@ -12,7 +12,7 @@ from millstream_raft.adapter.members import PySyncObjMembers
 from millstream_raft.adapter.patches import VoterNode
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.storage import directory
-from millstream_raft.storage.vote import Promises, VoteFile
+from millstream_raft.storage.vote import VoteFile, VoteState
 from tests.fakes.raft_cluster import stop_node
 
 Planted = AbstractContextManager[Any]
@@ -82,7 +82,7 @@ def learners_stand() -> Planted:
     """A learner stands for election."""
     return _wrapped(
         RaftCore,
-        "_may_stand",
+        "_may_start_election",
         lambda real, core: real(core) or core.node_id in core.membership.learners,
     )
 
@@ -98,7 +98,7 @@ def stale_match_index() -> Planted:
 
 def rejoined_id_votes() -> Planted:
     """``format --join`` creates an empty folder that may vote at once."""
-    return patch.object(directory, "_non_voting", lambda point: Promises(point.term))
+    return patch.object(directory, "_non_voting", lambda point: VoteState(point.term))
 
 
 def identity_without_membership() -> Planted:
@@ -121,10 +121,10 @@ def non_voting_too_late() -> Planted:
     """``format --join`` completes the folder, and only then marks it as non-voting. Only a crash
     between these steps shows the bug."""
 
-    def make_folder(real: Any, path: str, identity: Any, promises: Promises, files: Any) -> None:
-        real(path, identity, replace(promises, non_voting_until=0), files)
-        if promises.non_voting_until:
-            VoteFile(path, files, stop_node).set_non_voting_until(promises.non_voting_until)
+    def make_folder(real: Any, path: str, identity: Any, vote_state: VoteState, files: Any) -> None:
+        real(path, identity, replace(vote_state, non_voting_until=0), files)
+        if vote_state.non_voting_until:
+            VoteFile(path, files, stop_node).set_non_voting_until(vote_state.non_voting_until)
 
     return _wrapped(directory, "_make_folder", make_folder)
 

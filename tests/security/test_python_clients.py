@@ -27,7 +27,7 @@ from millstream.compat import confluent
 from millstream.logging import MillstreamHandler
 from millstream.logging.delivery import Delivery
 from millstream.logging.line import Line
-from millstream.logging.problem_reporter import Trouble
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.testing import Cluster
 from millstream.v1 import security_service_pb2 as pb
 from millstream_server.cli.main import main
@@ -213,7 +213,7 @@ def test_a_failed_tls_connection_names_the_setting(secured, tmp_path, monkeypatc
             files = {"ssl_certificate_location": certificate, "ssl_key_location": key}
             found = setting_of(ssl_ca_location=str(authority.ca), **files, **at)
             assert found == "ssl.certificate.location"
-        delivery = Delivery("logs", {"security_protocol": "SSL", **at}, Trouble())
+        delivery = Delivery("logs", {"security_protocol": "SSL", **at}, ProblemReporter())
         with closing(delivery):
             delivery.begin([Line(b"line", b"", 0)])
             delivery.advance()

@@ -18,9 +18,7 @@ from google.protobuf.message import DecodeError
 from msgspec import Struct
 from msgspec.structs import replace
 
-from millstream_metadata.commands import nodes as commands_nodes
-from millstream_metadata.commands import partitions as commands_partitions
-from millstream_metadata.commands import topics as commands_topics
+from millstream_metadata.commands import nodes, partitions, topics
 from millstream_metadata.commands.image_builder import ImageBuilder
 from millstream_metadata.default_retention import report_of, settings_of
 from millstream_metadata.delta import Delta
@@ -192,25 +190,25 @@ def _confirm_retention(builder: ImageBuilder, command: pb.ConfirmRetention) -> N
 
 
 _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
-    "controller_elected": commands_nodes.apply_controller_elected,
-    "register_node": commands_nodes.apply_register_node,
-    "set_node_listeners": commands_nodes.apply_set_node_listeners,
-    "fence_node": commands_nodes.apply_fence_node,
-    "unfence_node": commands_nodes.apply_unfence_node,
-    "drain_node": commands_nodes.apply_drain_node,
-    "unregister_node": commands_nodes.apply_unregister_node,
-    "take_log_directory_offline": commands_nodes.apply_take_log_directory_offline,
-    "add_topic": commands_topics.apply_add_topic,
-    "remove_topic": commands_topics.apply_remove_topic,
-    "add_partitions": commands_topics.apply_add_partitions,
-    "change_topic_configs": commands_topics.apply_change_topic_configs,
-    "change_partition": commands_partitions.apply_change_partition,
-    "remove_damaged_replica": commands_partitions.apply_remove_damaged_replica,
-    "note_recovered_log": commands_partitions.apply_note_recovered_log,
-    "elect_leader": commands_partitions.apply_elect_leader,
-    "reassign_partition": commands_partitions.apply_reassign_partition,
-    "cancel_reassignment": commands_partitions.apply_cancel_reassignment,
-    "change_decommissioning": commands_nodes.apply_change_decommissioning,
+    "controller_elected": nodes.apply_controller_elected,
+    "register_node": nodes.apply_register_node,
+    "set_node_listeners": nodes.apply_set_node_listeners,
+    "fence_node": nodes.apply_fence_node,
+    "unfence_node": nodes.apply_unfence_node,
+    "drain_node": nodes.apply_drain_node,
+    "unregister_node": nodes.apply_unregister_node,
+    "take_log_directory_offline": nodes.apply_take_log_directory_offline,
+    "add_topic": topics.apply_add_topic,
+    "remove_topic": topics.apply_remove_topic,
+    "add_partitions": topics.apply_add_partitions,
+    "change_topic_configs": topics.apply_change_topic_configs,
+    "change_partition": partitions.apply_change_partition,
+    "remove_damaged_replica": partitions.apply_remove_damaged_replica,
+    "note_recovered_log": partitions.apply_note_recovered_log,
+    "elect_leader": partitions.apply_elect_leader,
+    "reassign_partition": partitions.apply_reassign_partition,
+    "cancel_reassignment": partitions.apply_cancel_reassignment,
+    "change_decommissioning": nodes.apply_change_decommissioning,
     "change_reassignment_throttle": _change_reassignment_throttle,
     "take_producer_id": _take_producer_id,
     "open_session": _open_session,

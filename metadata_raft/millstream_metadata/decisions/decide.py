@@ -10,10 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from millstream_metadata.commands.apply import REPLIES_WITHOUT_VERSION, SESSIONS_MAX, answered
-from millstream_metadata.decisions import elections as decide_elections
-from millstream_metadata.decisions import in_sync as decide_in_sync
-from millstream_metadata.decisions import reassignments as decide_reassignments
-from millstream_metadata.decisions import topics as decide_topics
+from millstream_metadata.decisions import elections, in_sync, reassignments, topics
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.decisions.nodes import decide_unregistration
 from millstream_metadata.default_retention import setting_records
@@ -129,24 +126,24 @@ def _confirm_retention(
 _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] = {
     "open_request_session": _open_request_session,
     "open_owned_session": _open_request_session,
-    "create_topic": decide_topics.create_topic,
-    "delete_topic": decide_topics.delete_topic,
-    "create_partitions": decide_topics.create_partitions,
-    "create_assigned_topic": decide_topics.create_assigned_topic,
-    "create_assigned_partitions": decide_topics.create_assigned_partitions,
-    "alter_configs": decide_topics.alter_configs,
+    "create_topic": topics.create_topic,
+    "delete_topic": topics.delete_topic,
+    "create_partitions": topics.create_partitions,
+    "create_assigned_topic": topics.create_assigned_topic,
+    "create_assigned_partitions": topics.create_assigned_partitions,
+    "alter_configs": topics.alter_configs,
     "allocate_producer_id": _allocate_producer_id,
-    "ensure_offsets_topic": decide_topics.ensure_offsets_topic,
-    "ensure_transactions_topic": decide_topics.ensure_transactions_topic,
-    "auto_create_topic": decide_topics.auto_create_topic,
+    "ensure_offsets_topic": topics.ensure_offsets_topic,
+    "ensure_transactions_topic": topics.ensure_transactions_topic,
+    "auto_create_topic": topics.auto_create_topic,
     "unregister_node": _unregister_node,
-    "elect_leaders": decide_elections.elect_leaders,
-    "alter_partition_reassignments": decide_reassignments.alter_partition_reassignments,
-    "decommission_broker": decide_reassignments.decommission_broker,
-    "drain_broker": decide_reassignments.drain_broker,
-    "alter_partitions": decide_in_sync.alter_partitions,
-    "report_recovered_logs": decide_in_sync.report_recovered_logs,
-    "report_damaged_logs": decide_in_sync.report_damaged_logs,
+    "elect_leaders": elections.elect_leaders,
+    "alter_partition_reassignments": reassignments.alter_partition_reassignments,
+    "decommission_broker": reassignments.decommission_broker,
+    "drain_broker": reassignments.drain_broker,
+    "alter_partitions": in_sync.alter_partitions,
+    "report_recovered_logs": in_sync.report_recovered_logs,
+    "report_damaged_logs": in_sync.report_damaged_logs,
     "alter_security": _alter_security,
     "confirm_retention": _confirm_retention,
 }

@@ -88,16 +88,20 @@ def balancing(
     )
 
 
-def relieving(image: Image, refusing: Collection[int]) -> tuple[command_pb.MetadataCommand, ...]:
+def full_disk_elections(
+    image: Image, refusing: Collection[int]
+) -> tuple[command_pb.MetadataCommand, ...]:
     """The next batch of elections that replace leaders on the nodes in ``refusing``, whose disks
     reject appends. A leader stays if no other replica is in sync: it can still be read from."""
     return tuple(
         _election(topic, partition, leader_id, unclean=False)
-        for topic, partition, leader_id in islice(_relief(image, refusing), ELECTIONS_MAX)
+        for topic, partition, leader_id in islice(
+            _full_disk_successors(image, refusing), ELECTIONS_MAX
+        )
     )
 
 
-def _relief(
+def _full_disk_successors(
     image: Image, refusing: Collection[int]
 ) -> Iterator[tuple[TopicState, PartitionState, int]]:
     for node_id in sorted(refusing):

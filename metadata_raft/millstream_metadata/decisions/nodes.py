@@ -16,7 +16,7 @@ Commands = tuple[command_pb.MetadataCommand, ...]
 
 # Maximum number of truncated logs in one registration. It keeps the command far below the size
 # limit of an entry.
-CUT_LOGS_MAX = 10_000
+TRUNCATED_LOGS_MAX = 10_000
 # Numbers of ``millstream.v1.NodeRole``.
 ROLE_NAMES = {1: "broker", 2: "metadata", 3: "coordinator"}
 # These hosts identify no machine, so several nodes may advertise them with the same port.
@@ -69,7 +69,7 @@ def decide_registration(
     _check_address(image, registration, accepted)
     # The command has to fit into an entry. If too many logs were truncated, none is named, and the
     # node registers without proof, so that all of its replicas leave the ISR and the ELR.
-    tells_all = len(registration.cut_logs) <= CUT_LOGS_MAX
+    lists_all_logs = len(registration.cut_logs) <= TRUNCATED_LOGS_MAX
     commands.append(
         command_pb.MetadataCommand(
             register_node=command_pb.RegisterNode(
@@ -85,15 +85,15 @@ def decide_registration(
                 rack=registration.rack,
                 version=registration.version,
                 directory_id=registration.directory_id,
-                previous_epoch=registration.previous_epoch if tells_all else 0,
-                clean_shutdown=registration.clean_shutdown and tells_all,
+                previous_epoch=registration.previous_epoch if lists_all_logs else 0,
+                clean_shutdown=registration.clean_shutdown and lists_all_logs,
                 session_timeout_ms=session_timeout_ms,
                 supported_metadata_version=(
                     supported if image.metadata_version > FIRST_VERSION else 0
                 ),
                 cut_logs=[
                     command_pb.PartitionId(topic_id=log.topic_id, partition=log.partition)
-                    for log in (registration.cut_logs if tells_all else ())
+                    for log in (registration.cut_logs if lists_all_logs else ())
                 ],
             )
         )

@@ -158,14 +158,14 @@ def raise_replication(
     factor: int,
     racks: Mapping[int, str],
     *,
-    takers: Collection[int],
+    destinations: Collection[int],
     down: Collection[int],
 ) -> dict[Place, tuple[int, ...]]:
     """Return new replica lists for the partitions that have fewer than ``factor`` replicas.
 
-    Each partition keeps its replicas, and gets more on the brokers in ``takers``. The preferred
-    leaders of these partitions are spread like those of new ones. ``racks`` has all brokers, and
-    ``down`` those that are not available.
+    Each partition keeps its replicas, and gets more on the brokers in ``destinations``. The
+    preferred leaders of these partitions are spread like those of new ones. ``racks`` has all
+    brokers, and ``down`` those that are not available.
     """
     short = {place: ids for place, ids in sorted(partitions.items()) if len(ids) < factor}
     held = Counter(replica_id for ids in partitions.values() for replica_id in ids)
@@ -174,7 +174,7 @@ def raise_replication(
     leaders = Counter(leader for _, leader in staying)
     loads = [
         BrokerLoad(node_id, racks[node_id], 0, held[node_id], node_id not in down)
-        for node_id in sorted(takers)
+        for node_id in sorted(destinations)
     ]
     placer = Placer(loads, racks)
     raised = {}
@@ -182,7 +182,7 @@ def raise_replication(
         ids = [*kept, *placer.take(kept, factor - len(kept))]
         *_, leader = min(
             (
-                replica_id not in takers,
+                replica_id not in destinations,
                 own[topic, replica_id],
                 leaders[replica_id],
                 index,
@@ -219,9 +219,11 @@ def lease_shards(
         owners.append(owner if stays else None)
     for number, owner in enumerate(owners):
         if owner is None:
-            taker = max(live, key=lambda node_id: (targets[node_id] - kept[node_id], -node_id))
-            kept[taker] += 1
-            owners[number] = taker
+            destination = max(
+                live, key=lambda node_id: (targets[node_id] - kept[node_id], -node_id)
+            )
+            kept[destination] += 1
+            owners[number] = destination
     return tuple(_leased(lease, owner) for lease, owner in zip(leases, owners, strict=True))
 
 
@@ -259,14 +261,14 @@ def even_out(
         for replica_id in ids:
             held[replica_id][place] = None
 
-    def move(place: Place, giver: int, taker: int) -> None:
-        index = placed[place].index(giver)
-        placed[place][index] = taker
-        del held[giver][place]
-        held[taker][place] = None
+    def move(place: Place, source: int, destination: int) -> None:
+        index = placed[place].index(source)
+        placed[place][index] = destination
+        del held[source][place]
+        held[destination][place] = None
         if index == 0:
-            leads[giver] -= 1
-            leads[taker] += 1
+            leads[source] -= 1
+            leads[destination] += 1
 
     for place, ids in placed.items():
         while moves := spreading_moves(ids, held, racks):
@@ -284,27 +286,27 @@ def _next_move(
     racks: Mapping[int, str],
 ) -> tuple[Place, int, int] | None:
     """The next replica to move, from a broker with many replicas to one with few: (partition,
-    giver, taker)."""
+    source, destination)."""
     by_load = sorted(held, key=lambda node_id: len(held[node_id]))
-    for giver in reversed(by_load):
-        for taker in by_load:
-            if len(held[giver]) - len(held[taker]) <= 1:
+    for source in reversed(by_load):
+        for destination in by_load:
+            if len(held[source]) - len(held[destination]) <= 1:
                 break
             # The first replica is the preferred leader. Prefer a move that evens out leaders too.
-            with_lead = leads[giver] > leads[taker]
+            with_lead = leads[source] > leads[destination]
             found = None
-            for place in held[giver]:
+            for place in held[source]:
                 ids = placed[place]
-                if taker in ids:
+                if destination in ids:
                     continue
-                rest = [replica_id for replica_id in ids if replica_id != giver]
-                if crowding_beside(taker, rest, racks) > crowding_beside(giver, rest, racks):
+                rest = [replica_id for replica_id in ids if replica_id != source]
+                if crowding_beside(destination, rest, racks) > crowding_beside(source, rest, racks):
                     continue
                 found = place
-                if (ids[0] == giver) == with_lead:
+                if (ids[0] == source) == with_lead:
                     break
             if found is not None:
-                return found, giver, taker
+                return found, source, destination
     return None
 
 
@@ -314,10 +316,10 @@ def _even_out_leads(placed: Mapping[Place, list[int]], leads: Counter[int]) -> N
     while changed:
         changed = False
         for ids in placed.values():
-            taker = min(ids, key=lambda replica_id: leads[replica_id])
-            if leads[ids[0]] - leads[taker] > 1:
+            destination = min(ids, key=lambda replica_id: leads[replica_id])
+            if leads[ids[0]] - leads[destination] > 1:
                 leads[ids[0]] -= 1
-                leads[taker] += 1
-                ids.remove(taker)
-                ids.insert(0, taker)
+                leads[destination] += 1
+                ids.remove(destination)
+                ids.insert(0, destination)
                 changed = True

@@ -42,19 +42,20 @@ def crowding_beside(
 
 
 def spreading_moves(
-    replicas: Sequence[int], takers: Collection[int], racks: Mapping[int, str]
+    replicas: Sequence[int], destinations: Collection[int], racks: Mapping[int, str]
 ) -> list[tuple[int, int]]:
-    """Return each pair (giver, taker) for which moving the giver's replica to the taker spreads the
-    partition better over racks. ``racks`` must include the replicas and the takers."""
+    """Return each pair (source, destination) of brokers between which moving a replica spreads the
+    partition better over racks. ``racks`` must include the replicas and the destinations."""
     moves: list[tuple[int, int]] = []
-    for giver in replicas:
-        rest = [replica_id for replica_id in replicas if replica_id != giver]
-        before = crowding_beside(giver, rest, racks)
+    for source in replicas:
+        rest = [replica_id for replica_id in replicas if replica_id != source]
+        before = crowding_beside(source, rest, racks)
         if any(before):
             moves += (
-                (giver, taker)
-                for taker in takers
-                if taker not in replicas and crowding_beside(taker, rest, racks) < before
+                (source, destination)
+                for destination in destinations
+                if destination not in replicas
+                and crowding_beside(destination, rest, racks) < before
             )
     return moves
 
@@ -62,17 +63,17 @@ def spreading_moves(
 class Layout:
     """Judges the replicas of partitions by what the brokers of a cluster could give them."""
 
-    def __init__(self, racks: Mapping[int, str], takers: Collection[int]) -> None:
-        """``racks`` has all brokers, and ``takers`` those that may take replicas."""
+    def __init__(self, racks: Mapping[int, str], destinations: Collection[int]) -> None:
+        """``racks`` has all brokers, and ``destinations`` those that may take replicas."""
         self._racks = racks
-        self._takers = takers
+        self._destinations = destinations
         self._crowded: dict[tuple[int, ...], bool] = {}
         #: The number of replicas that every partition should have at least.
-        self.factor = automatic_factor(len(takers))
+        self.factor = automatic_factor(len(destinations))
 
     def is_crowded(self, replicas: tuple[int, ...]) -> bool:
         """Return True if moving one of the replicas would spread them better over racks."""
         if replicas not in self._crowded:
             known = [replica_id for replica_id in replicas if replica_id in self._racks]
-            self._crowded[replicas] = bool(spreading_moves(known, self._takers, self._racks))
+            self._crowded[replicas] = bool(spreading_moves(known, self._destinations, self._racks))
         return self._crowded[replicas]

@@ -98,7 +98,7 @@ class RaftCore:
         self._history = MembershipHistory(formatted_with or initial_membership(voter_ids))
         self._connected: set[int] = set()
         # When each node last sent a message or connected, but not before this node's election.
-        self._heard_ms: dict[int, int] = {}
+        self._last_contact_ms: dict[int, int] = {}
         self._leader_seen_ms: int | None = None
         self._extension = TimeoutExtension(config.election_timeout_min_ms)
         # The term in which this node resigned as the leader because it is stopping.
@@ -128,7 +128,7 @@ class RaftCore:
         """Run the work that is due: elections, heartbeats, commits, applying entries and
         snapshots."""
         self._enter()
-        may_stand = self._may_stand()
+        may_stand = self._may_start_election()
         if not may_stand:
             self._node._SyncObj__raftElectionDeadline = math.inf
         if self._journal.size_bytes > self._config.snapshot_journal_bytes:
@@ -138,7 +138,7 @@ class RaftCore:
             self._postpone_election(self._config.election_timeout_max_ms)
         self._follow_membership()
 
-    def _may_stand(self) -> bool:
+    def _may_start_election(self) -> bool:
         # A snapshot raises the applied index, but the commit index follows only later.
         return (
             not self._non_voting.lasts(max(self.commit_index, self.applied_index))
@@ -152,8 +152,10 @@ class RaftCore:
         self._enter()
         self._votes.mark_seen(sender)
         if not self.leads:  # followers send nothing to each other, and a vote may elect this node
-            self._heard_ms = dict.fromkeys(self._members.followers, self._clock.monotonic_ms())
-        self._heard_ms[sender] = self._clock.monotonic_ms()
+            self._last_contact_ms = dict.fromkeys(
+                self._members.followers, self._clock.monotonic_ms()
+            )
+        self._last_contact_ms[sender] = self._clock.monotonic_ms()
         match envelope.message:
             case EntriesLost(index):
                 if index > self.commit_index:  # otherwise the message is outdated
@@ -182,7 +184,7 @@ class RaftCore:
         """Record that messages can now be sent to a voter."""
         self._enter()
         self._connected.add(peer)
-        self._heard_ms[peer] = self._clock.monotonic_ms()
+        self._last_contact_ms[peer] = self._clock.monotonic_ms()
         self._node._SyncObj__transport._onNodeConnected(VoterNode(peer))
 
     def disconnected(self, peer: int) -> None:
@@ -252,9 +254,9 @@ class RaftCore:
             self._postpone_election(2 * self._config.election_timeout_max_ms)
 
     def _announce_resignation(self) -> None:
-        heirs = self._connected & self.membership.voters.keys() if self.leads else set()
+        successors = self._connected & self.membership.voters.keys() if self.leads else set()
         for peer, message in resignation_messages(
-            {voter_id: self.peer(voter_id)[1] for voter_id in heirs}
+            {voter_id: self.peer(voter_id)[1] for voter_id in successors}
         ):
             self._send_message(peer, message)
 
@@ -334,7 +336,7 @@ class RaftCore:
 
     def is_silent(self, peer: int) -> bool:
         """True if this node leads, and a voter has not responded for several seconds."""
-        return self.leads and self._clock.monotonic_ms() - self._heard_ms[peer] > _SILENT_MS
+        return self.leads and self._clock.monotonic_ms() - self._last_contact_ms[peer] > _SILENT_MS
 
     def due_ms(self) -> int | None:
         """Milliseconds until the next tick is due; None if there is no work until an event."""
@@ -440,7 +442,7 @@ class RaftCore:
         except ValueError as error:
             self.fail(f"the log has an invalid membership: {error}")
         for added in self._members.follow(self.membership, self._journal.last_index, self._clock):
-            self._heard_ms[added] = self._clock.monotonic_ms()
+            self._last_contact_ms[added] = self._clock.monotonic_ms()
 
     def _view(self, sender: int) -> NodeView:
         seen_ms, last = self._leader_seen_ms, self._journal.entries[-1]

@@ -120,7 +120,7 @@ class LostDisk:
                 "metadata nodes must be running, because one of them may have the only remaining "
                 "copy of entries that were on the lost disk"
             )
-        check_strangers(self._cluster_id, self._node_id, reports)
+        check_cluster_and_voter(self._cluster_id, self._node_id, reports)
         return common_leader(reports)
 
 
@@ -150,7 +150,9 @@ def settled_membership(
     return first
 
 
-def check_strangers(cluster_id: str, node_id: int, reports: Mapping[int, VoterReport]) -> None:
+def check_cluster_and_voter(
+    cluster_id: str, node_id: int, reports: Mapping[int, VoterReport]
+) -> None:
     """Raise NotRecoverable unless the others belong to this cluster, and this voter is down."""
     for voter, report in sorted(reports.items()):
         if report.cluster_id != cluster_id:

@@ -4,7 +4,7 @@ Volumes are attached and container images are pulled at different speeds. When t
 for the first time, the others may therefore already have elected a leader and written entries. This
 *newcomer* looks like a voter that lost its disk. The difference is that no other voter has ever
 received a message from it: before a voter acts on the first message from another voter, it durably
-records the sender (``vote.Promises.unseen``).
+records the sender (``vote.VoteState.unseen``).
 
 ``admission`` uses reports that the other voters make **after** they have committed an entry that
 was created while the newcomer was down. Let I be that entry, T its term, and Q the majority that
@@ -38,7 +38,7 @@ from millstream_raft.joining.disk_recovery import (
     NotRecoverable,
     RecoveryPoint,
     VoterReport,
-    check_strangers,
+    check_cluster_and_voter,
     common_leader,
     seen_voters,
     settled_membership,
@@ -71,7 +71,7 @@ def admission(
             f"metadata node {', '.join(map(str, missing))} does not respond, but must confirm "
             f"that node {node_id} never took part in this cluster"
         )
-    check_strangers(cluster_id, node_id, reports)
+    check_cluster_and_voter(cluster_id, node_id, reports)
     leader_id, term = common_leader(reports)
     return RecoveryPoint(
         leader_id,

@@ -192,7 +192,7 @@ class Link:
             channel = self._channel_factory(self._peer_id, self._address)
             try:
                 stub = raft_pb2_grpc.RaftServiceStub(channel)
-                await self._converse(stub, was_reached=await self._reach(channel))
+                await self._run_stream(stub, was_reached=await self._reach(channel))
             except (grpc.RpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
                 pass  # the other voter is stopping or restarting
             except TimeoutError:
@@ -226,7 +226,7 @@ class Link:
         elif is_news:
             _log.info("cannot connect to metadata node yet", **facts)
 
-    async def _greet(self, call: Any, was_reached: bool) -> bool:
+    async def _handshake(self, call: Any, was_reached: bool) -> bool:
         """Send the hello, and return True if the voter accepted it. No message may be sent before
         that."""
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
@@ -243,11 +243,11 @@ class Link:
                 self._log_outage(await call.details(), refused=was_reached)
             return False
 
-    async def _converse(self, stub: Any, was_reached: bool) -> None:
+    async def _run_stream(self, stub: Any, was_reached: bool) -> None:
         call = stub.SendMessages()
         call.add_done_callback(lambda _: self._queue.changed.set())
         try:
-            if not await self._greet(call, was_reached):
+            if not await self._handshake(call, was_reached):
                 return
             self._queue.clear()
             self._connected = True

@@ -435,7 +435,7 @@ class PySyncObjConsensus:
             self._take_status(driver.status())
         members = self._members if driver is None else driver.members
 
-        def tell() -> None:
+        def notify() -> None:
             self._members = members
             if self._opening.done():
                 return
@@ -444,7 +444,7 @@ class PySyncObjConsensus:
             else:
                 self._opening.set_exception(error or RuntimeError("not opened"))
 
-        self._call_on_loop(tell)
+        self._call_on_loop(notify)
 
     def _post(self, driver: RaftDriver, outcomes: list[Outcome]) -> None:
         self._take_status(driver.status())
@@ -473,11 +473,11 @@ class PySyncObjConsensus:
 
     def _deliver(self, outcomes: list[Outcome]) -> None:
         try:
-            self._tell(outcomes)
+            self._dispatch_outcomes(outcomes)
         except Exception as error:  # noqa: BLE001 - the loop would never get the missed outcomes
             self._fail_stop(f"the listener of the metadata log failed: {error!r}")
 
-    def _tell(self, outcomes: list[Outcome]) -> None:
+    def _dispatch_outcomes(self, outcomes: list[Outcome]) -> None:
         for outcome in outcomes:
             match outcome:
                 case Sent(peer, envelope):

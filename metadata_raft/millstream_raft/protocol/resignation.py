@@ -17,8 +17,8 @@ def resignation_messages(match_indexes: Mapping[int, int]) -> list[tuple[int, Le
     leader's."""
     if not match_indexes:
         return []
-    heir = max(match_indexes, key=lambda voter: (match_indexes[voter], -voter))
+    successor = max(match_indexes, key=lambda voter: (match_indexes[voter], -voter))
     others = [
-        (voter, LeaderLeaves(stand=False)) for voter in sorted(match_indexes) if voter != heir
+        (voter, LeaderLeaves(stand=False)) for voter in sorted(match_indexes) if voter != successor
     ]
-    return [*others, (heir, LeaderLeaves(stand=True))]
+    return [*others, (successor, LeaderLeaves(stand=True))]

@@ -35,7 +35,7 @@ from millstream_raft.storage.checked_file import (
     replace_file,
 )
 from millstream_raft.storage.journal_format import encode_file
-from millstream_raft.storage.vote import Promises
+from millstream_raft.storage.vote import VoteState
 
 FILE_NAME = "identity"
 MAGIC = b"MSRIDEN\0"
@@ -81,7 +81,7 @@ def format_node(
     if node_id not in voters:
         raise ValueError(f"node {node_id} is not among the voters")
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
-    _make_folder(path, identity, Promises(unseen=_others(identity)), files)
+    _make_folder(path, identity, VoteState(unseen=_others(identity)), files)
 
 
 def format_late_voter(
@@ -116,9 +116,9 @@ def format_non_voting(
     _make_folder(path, identity, _non_voting(point), files)
 
 
-def _non_voting(point: RecoveryPoint) -> Promises:
+def _non_voting(point: RecoveryPoint) -> VoteState:
     # The node may have voted for the leader of this term, so it must not vote for another node.
-    return Promises(
+    return VoteState(
         point.term,
         voted_for=point.leader_id,
         non_voting_until=point.index,
@@ -130,11 +130,11 @@ def _others(identity: RaftIdentity) -> frozenset[int]:
     return identity.voter_ids - {identity.node_id}
 
 
-def _make_folder(path: str, identity: RaftIdentity, promises: Promises, files: Files) -> None:
+def _make_folder(path: str, identity: RaftIdentity, vote_state: VoteState, files: Files) -> None:
     _check_identity(identity)
     files.make_directory(path, private=True)
     _refuse_used_folder(path, files)
-    replace_file(files, os.path.join(path, vote.FILE_NAME), [vote.encode_vote(promises)])
+    replace_file(files, os.path.join(path, vote.FILE_NAME), [vote.encode_vote(vote_state)])
     replace_file(files, os.path.join(path, journal.FILE_NAME), [encode_file([FIRST_ENTRY])])
     # Written last: if this file exists, the others do too.
     replace_file(files, os.path.join(path, FILE_NAME), [_encode_identity(identity)])

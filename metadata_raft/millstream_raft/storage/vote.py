@@ -30,7 +30,7 @@ FILE_NAME = "vote"
 MAGIC = b"MSRVOTE\0"
 
 
-class Promises(Struct, frozen=True):
+class VoteState(Struct, frozen=True):
     """The content of the file."""
 
     term: int = 0
@@ -55,32 +55,32 @@ class VoteFile:
         self._fail_stop = fail_stop
         if not files.exists(self._path):
             raise DirectoryDamaged(f"{self._path} is missing")
-        self._promises = decode_vote(read_from_disk(files, self._path), self._path)
+        self._vote_state = decode_vote(read_from_disk(files, self._path), self._path)
 
     @property
     def term(self) -> int:
         """Current term."""
-        return self._promises.term
+        return self._vote_state.term
 
     @property
     def voted_for(self) -> int | None:
         """The node that got the vote in the current term."""
-        return self._promises.voted_for
+        return self._vote_state.voted_for
 
     @property
     def non_voting_until(self) -> int:
-        """See ``Promises``."""
-        return self._promises.non_voting_until
+        """See ``VoteState``."""
+        return self._vote_state.non_voting_until
 
     @property
     def journal_mark(self) -> JournalMark | None:
-        """See ``Promises``."""
-        return self._promises.journal_mark
+        """See ``VoteState``."""
+        return self._vote_state.journal_mark
 
     @property
     def unseen(self) -> frozenset[int]:
-        """See ``Promises``."""
-        return self._promises.unseen
+        """See ``VoteState``."""
+        return self._vote_state.unseen
 
     def store(self, term: int, voted_for: int | None, mark: JournalMark | None = None) -> None:
         """Store a term and a vote. The synced length of the journal is stored with them, since that
@@ -88,50 +88,50 @@ class VoteFile:
         if (term, voted_for) != (self.term, self.voted_for):
             mark = mark or self.journal_mark
             self._replace(
-                replace(self._promises, term=term, voted_for=voted_for, journal_mark=mark)
+                replace(self._vote_state, term=term, voted_for=voted_for, journal_mark=mark)
             )
 
     def mark_journal(self, mark: JournalMark) -> None:
         """Store the synced length of the journal."""
-        self._replace(replace(self._promises, journal_mark=mark))
+        self._replace(replace(self._vote_state, journal_mark=mark))
 
     def set_non_voting_until(self, index: int) -> None:
         """Store that this node does not vote until its log is committed up to an index. With 0, it
         may vote again."""
-        self._replace(replace(self._promises, non_voting_until=index))
+        self._replace(replace(self._vote_state, non_voting_until=index))
 
     def mark_seen(self, voter: int) -> None:
         """Store that a voter sent a message. Call this before acting on the message."""
         if voter in self.unseen:
-            self._replace(replace(self._promises, unseen=self.unseen - {voter}))
+            self._replace(replace(self._vote_state, unseen=self.unseen - {voter}))
 
-    def _replace(self, promises: Promises) -> None:
-        if promises == self._promises:
+    def _replace(self, vote_state: VoteState) -> None:
+        if vote_state == self._vote_state:
             return
         try:
-            replace_file(self._files, self._path, [encode_vote(promises)])
+            replace_file(self._files, self._path, [encode_vote(vote_state)])
         except OSError as error:
             self._fail_stop(f"cannot store the vote in {self._path}: {error}")
-        self._promises = promises
+        self._vote_state = vote_state
 
 
-def encode_vote(promises: Promises) -> bytes:
+def encode_vote(vote_state: VoteState) -> bytes:
     """Encode the vote file."""
     message = storage.RaftVoteFile(
-        term=promises.term,
-        voted_for_node_id=promises.voted_for or 0,
-        silent_until_index=promises.non_voting_until,
-        unheard_node_ids=sorted(promises.unseen),
+        term=vote_state.term,
+        voted_for_node_id=vote_state.voted_for or 0,
+        silent_until_index=vote_state.non_voting_until,
+        unheard_node_ids=sorted(vote_state.unseen),
     )
-    if promises.journal_mark is not None:
-        mark = promises.journal_mark
+    if vote_state.journal_mark is not None:
+        mark = vote_state.journal_mark
         message.journal_mark.first_index = mark.first_index
         message.journal_mark.whole_bytes = mark.whole_bytes
         message.journal_mark.synced_bytes = mark.synced_bytes
     return encode_checked(MAGIC, message.SerializeToString(deterministic=True))
 
 
-def decode_vote(data: bytes, name: str) -> Promises:
+def decode_vote(data: bytes, name: str) -> VoteState:
     """Decode the vote file. Raises DirectoryDamaged or NewerFormat, with ``name`` as the file name
     in the message."""
     content = decode_checked(MAGIC, data, name)
@@ -143,7 +143,7 @@ def decode_vote(data: bytes, name: str) -> Promises:
     if message.HasField("journal_mark"):
         found = message.journal_mark
         mark = JournalMark(found.first_index, found.whole_bytes, found.synced_bytes)
-    return Promises(
+    return VoteState(
         message.term,
         message.voted_for_node_id or None,
         message.silent_until_index,

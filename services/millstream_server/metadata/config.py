@@ -53,7 +53,7 @@ class MetadataConfig(Struct, frozen=True):
     # checked every ``leader_imbalance_check_interval_ms``.
     auto_leader_rebalance: bool = True
     # How often leadership is moved away from brokers whose disks reject appends.
-    relieve_interval_ms: int = 500
+    full_disk_interval_ms: int = 500
     leader_imbalance_check_interval_ms: int = 300_000
     # How often partitions are moved away from decommissioned brokers, and how many partitions of
     # the cluster may move at a time: moving all at once would leave clients no network bandwidth.

@@ -11,7 +11,7 @@ from functools import partial
 
 import structlog
 
-from millstream_metadata.decisions.elections import balancing, relieving
+from millstream_metadata.decisions.elections import balancing, full_disk_elections
 from millstream_metadata.decisions.reassignments import Commands, decommissioning
 from millstream_metadata.delta import UNCLEAN, Delta
 from millstream_metadata.image import Image
@@ -50,7 +50,7 @@ class PartitionUpkeep:
         """Start the periodic work."""
         config = self._config
         self._spawn(config.decommission_interval_ms, self.move_replicas_away)
-        self._spawn(config.relieve_interval_ms, self.relieve_full_disks)
+        self._spawn(config.full_disk_interval_ms, self.move_leaders_off_full_disks)
         if config.auto_leader_rebalance:
             self._spawn(config.leader_imbalance_check_interval_ms, self.balance_leaders)
 
@@ -65,11 +65,11 @@ class PartitionUpkeep:
         """Return leadership to preferred leaders that are in the ISR. Raises ServiceError."""
         await self._commit_batches(partial(balancing, refusing=self._refusing))
 
-    async def relieve_full_disks(self) -> None:
+    async def move_leaders_off_full_disks(self) -> None:
         """Elect other leaders for partitions whose leader's disk rejects appends. Raises
         ServiceError."""
         if self._refusing:
-            await self._commit_batches(partial(relieving, refusing=self._refusing))
+            await self._commit_batches(partial(full_disk_elections, refusing=self._refusing))
 
     async def move_replicas_away(self) -> None:
         """Start the next reassignments away from decommissioned brokers. Raises ServiceError."""

@@ -162,14 +162,14 @@ def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], t
             values[key] = value
         elif is_service_link(name, value):
             continue
-        elif "__" in bare or bare.startswith("LISTENER_NAME_") or _nearest(_spelt_with_dots(bare)):
-            values[_spelt_with_dots(bare)] = value
+        elif "__" in bare or bare.startswith("LISTENER_NAME_") or _nearest(_dotted_name(bare)):
+            values[_dotted_name(bare)] = value
         else:
             unread.append(name)
     return values, tuple(unread)
 
 
-def _spelt_with_dots(bare: str) -> str:
+def _dotted_name(bare: str) -> str:
     return bare.replace("__", "_").replace("_", ".").lower()
 
 

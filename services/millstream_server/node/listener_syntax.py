@@ -133,9 +133,9 @@ def split_override_key(key: str) -> tuple[str, str]:
 def override_key_of_variable(bare: str) -> str | None:
     """Return the key that an environment variable sets, given its name without the prefix; None if
     it overrides no setting. A name may contain underscores, so the setting is matched first."""
-    spelt = bare.replace("__", "_").lower()
+    normalized = bare.replace("__", "_").lower()
     for setting in OVERRIDABLE:
-        if found := re.fullmatch(f"listener_name_(.+)_{setting.replace('.', '_')}", spelt):
+        if found := re.fullmatch(f"listener_name_(.+)_{setting.replace('.', '_')}", normalized):
             return override_key(found[1], setting)
     return None
 

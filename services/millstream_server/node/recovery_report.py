@@ -31,7 +31,7 @@ class RecoveryReport:
             logs_done=progress.logs_done,
             logs_total=progress.logs_total,
             scanned_bytes=progress.scanned_bytes,
-            truncated_bytes=progress.cut_bytes,
+            truncated_bytes=progress.truncated_bytes,
             corrupt_logs=progress.damaged_logs,
             duration_ms=now_ms - self._begun_ms,
         )

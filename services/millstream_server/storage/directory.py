@@ -73,7 +73,7 @@ class RecoveryProgress(Struct, frozen=True):
     # The number of segment bytes that were read and verified so far.
     scanned_bytes: int = 0
     # The total size of the torn tails that were truncated so far.
-    cut_bytes: int = 0
+    truncated_bytes: int = 0
     # The number of corrupt logs found so far. These logs are offline.
     damaged_logs: int = 0
 
@@ -263,7 +263,7 @@ class LogDirectory:
             self.recovery = replace(
                 now,
                 logs_done=now.logs_done + 1,
-                cut_bytes=now.cut_bytes + recovered.truncated_bytes,
+                truncated_bytes=now.truncated_bytes + recovered.truncated_bytes,
                 damaged_logs=now.damaged_logs + (recovered.state.corruption is not None),
             )
             if recovered.lost_tail or recovered.state.corruption is not None:
@@ -404,7 +404,7 @@ class LogDirectory:
         self.save_checkpoints()
         return True
 
-    def cut_damaged_log(self, topic_id: bytes, partition: int) -> Log:
+    def truncate_corrupt_log(self, topic_id: bytes, partition: int) -> Log:
         """Durably truncate a corrupt log at the first corrupt batch, and bring it back online.
 
         All later records are lost, so call this only at an operator's request (invariant 34). It

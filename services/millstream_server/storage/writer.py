@@ -176,7 +176,7 @@ class DirectoryWriter:
         if self._round:
             self._start()
         elif self._idle_callbacks:
-            self._tell_if_idle()
+            self._notify_if_idle()
 
     def _leave_to_thread(self, log: Log) -> None:
         part = self._submitted.pop(log)
@@ -293,9 +293,9 @@ class DirectoryWriter:
     def when_idle(self, callback: Callable[[], None]) -> None:
         """Call ``callback`` as soon as no work is queued or running, which may be immediately."""
         self._idle_callbacks.append(callback)
-        self._tell_if_idle()
+        self._notify_if_idle()
 
-    def _tell_if_idle(self) -> None:
+    def _notify_if_idle(self) -> None:
         if not (self._running or self._waiting or self._round or self._submitted):
             callbacks, self._idle_callbacks = self._idle_callbacks, []
             for callback in callbacks:
@@ -452,7 +452,7 @@ class DirectoryWriter:
             else:
                 step.done(step.result, step.error)
         if self._idle_callbacks:
-            self._tell_if_idle()
+            self._notify_if_idle()
 
     def _job_done(self, log: Log) -> None:
         log.trim_producers()

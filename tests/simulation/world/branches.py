@@ -74,7 +74,7 @@ class Branches:
             self.note("7: recovery of a clean stop", 1)
         else:
             self.note("34: recovery of an unclean stop", 1)
-        if recovery.cut_bytes:
+        if recovery.truncated_bytes:
             self.note("34: recovery cut a torn tail", 1)
         if recovery.damaged_logs:
             self.note("34: recovery found rot", recovery.damaged_logs)

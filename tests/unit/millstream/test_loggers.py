@@ -13,7 +13,7 @@ from millstream._client.outage import Outage
 millstream.Producer, millstream.Consumer
 
 def log():
-    Outage().goes_on("connection refused", 0)
+    Outage().record_failure("connection refused", 0)
     logging.root.manager.loggerDict["millstream"].error("failed")
 
 class Waiting(logging.NullHandler):

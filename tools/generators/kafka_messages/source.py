@@ -111,7 +111,7 @@ class Module:
             else:
                 body += self._read(run[0], structure.__flexible__)
         if structure.__flexible__:
-            body.append("at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1")
+            body.append("at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1")
         # Positional arguments cost half as much as keyword arguments.
         arguments = [
             name if name in names else default
@@ -119,7 +119,7 @@ class Module:
         ]
         body.append(f"return {structure.__name__}({', '.join(arguments)}), at")
         result = f"tuple[{structure.__name__}, int]"
-        signature = f"(data: memoryview, at: int, room: wire.Room) -> {result}"
+        signature = f"(data: memoryview, at: int, budget: wire.Budget) -> {result}"
         return self._function("read", structure, signature, body)
 
     def _read(self, field, flexible):
@@ -135,14 +135,14 @@ class Module:
             if field.structure is None:
                 each = _read_size(field.kind == "string", flexible) + _read_content(one, field.kind)
             else:
-                each = [f"{one}, at = {self._reader(field.structure)}(data, at, room)"]
+                each = [f"{one}, at = {self._reader(field.structure)}(data, at, budget)"]
             each.append(f"{name}.append({one})")
             lines = [f"{name} = []", "for _ in range(size):", *_indented(each)]
         if field.array:
             lines = [
-                "room[0] -= size",
-                "if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:",
-                "    raise wire.count_error(size, room)",
+                "budget[0] -= size",
+                "if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:",
+                "    raise wire.count_error(size, budget)",
                 *lines,
             ]
         if field.nullable:

@@ -48,7 +48,7 @@ class _Result(NamedTuple):
     error: BaseException | None
 
 
-class _Question(NamedTuple):
+class _CallbackRequest(NamedTuple):
     """A function to call in the waiting thread, and the callback for its result."""
 
     function: Callable[[], Any]
@@ -61,7 +61,7 @@ class _Job:
     """A coroutine that a thread waits for."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, Any], undo: Callable[[], object]) -> None:
-        self.messages: SimpleQueue[_Result | _Question] = SimpleQueue()
+        self.messages: SimpleQueue[_Result | _CallbackRequest] = SimpleQueue()
         self._coroutine = coroutine
         self._undo = undo
         self._task: asyncio.Task[None] | None = None
@@ -82,7 +82,7 @@ class _Job:
         except BaseException as error:  # noqa: BLE001 - raised in the waiting thread
             self.messages.put(_Result(None, error))
 
-    def next_message(self) -> _Result | _Question:
+    def next_message(self) -> _Result | _CallbackRequest:
         """Wait for the loop. Called in the waiting thread."""
         while True:
             try:
@@ -124,7 +124,7 @@ async def call_in_waiting_thread(function: Callable[[], T]) -> T:
         with contextlib.suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(_finish, answered, result)
 
-    _job.get().messages.put(_Question(function, answer, loop_waits=False))
+    _job.get().messages.put(_CallbackRequest(function, answer, loop_waits=False))
     value: T = _value_of(await answered)
     return value
 
@@ -133,7 +133,7 @@ def call_while_loop_waits(function: Callable[[], T]) -> T:
     """Like ``call_in_waiting_thread``, but block the loop so the function can use its state."""
     job = _job.get()
     answers: SimpleQueue[_Result] = SimpleQueue()
-    job.messages.put(_Question(function, answers.put, loop_waits=True))
+    job.messages.put(_CallbackRequest(function, answers.put, loop_waits=True))
     while True:
         try:
             value: T = _value_of(answers.get(timeout=_LOOK_S))
@@ -197,14 +197,14 @@ class LoopThread:
             return
         rests: SimpleQueue[None] = SimpleQueue()
 
-        def stand_still() -> None:
+        def block() -> None:
             rests.put(None)
             self._wakes.get()
 
         self._resting = True
         assert self._loop is not None
         with contextlib.suppress(Empty, RuntimeError):
-            self._loop.call_soon_threadsafe(stand_still)
+            self._loop.call_soon_threadsafe(block)
             rests.get(timeout=_LOOK_S)
 
     def end_with(self, owner: object) -> None:
@@ -239,7 +239,7 @@ class LoopThread:
                     "a blocking client cannot be called from its own deserializers or log handlers"
                 )
             self._call_soon(job.begin)
-            while isinstance(message := job.next_message(), _Question):
+            while isinstance(message := job.next_message(), _CallbackRequest):
                 self._answer(message)
             self._waiting.discard(job)
             if message.error is None:
@@ -348,7 +348,7 @@ class LoopThread:
             for job in tuple(self._waiting):
                 job.refuse(error)
 
-    def _answer(self, question: _Question) -> None:
+    def _answer(self, question: _CallbackRequest) -> None:
         if question.loop_waits:
             self._served = threading.current_thread()
         try:

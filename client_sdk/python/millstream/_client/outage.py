@@ -15,17 +15,17 @@ class Outage:
 
     def __init__(self) -> None:
         self._since_ms: int | None = None
-        self._say_at_ms = 0
+        self._warn_at_ms = 0
 
-    def goes_on(self, reason: str, now_ms: int) -> None:
-        """Record that no broker has responded since the last call of ``over``."""
+    def record_failure(self, reason: str, now_ms: int) -> None:
+        """Record that no broker has responded since the last call of ``record_success``."""
         if self._since_ms is None:
-            self._since_ms = self._say_at_ms = now_ms
-        if now_ms >= self._say_at_ms:
-            self._say_at_ms = now_ms + _AGAIN_MS
+            self._since_ms = self._warn_at_ms = now_ms
+        if now_ms >= self._warn_at_ms:
+            self._warn_at_ms = now_ms + _AGAIN_MS
             _log.warning("no broker can be reached, retrying: %s", reason)
 
-    def over(self, now_ms: int) -> None:
+    def record_success(self, now_ms: int) -> None:
         """Record that a broker has responded."""
         if self._since_ms is not None:
             _log.info("a broker is reachable again after %.1f s", (now_ms - self._since_ms) / 1000)

@@ -154,7 +154,7 @@ class MetadataWatch:
         def answered() -> None:
             backoff.reset()
             addresses.answered()
-            self._outage.over(self._clock.monotonic_ms())
+            self._outage.record_success(self._clock.monotonic_ms())
             self.error = None
 
         while self._running:
@@ -172,7 +172,7 @@ class MetadataWatch:
                 self._notify()
             elif addresses.all_failed and not isinstance(self.error, PermissionDeniedError):
                 now_ms = self._clock.monotonic_ms()
-                self._outage.goes_on(f"{address}: {self.error.message}", now_ms)
+                self._outage.record_failure(f"{address}: {self.error.message}", now_ms)
             # A broker that rejects the watch because it has too many must not block the client's
             # other work.
             throttled = isinstance(self.error, ThrottledError)

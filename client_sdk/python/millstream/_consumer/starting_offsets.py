@@ -62,11 +62,11 @@ class StartingOffsets:
         # The topic ids from before the last restore, and the partitions whose position it
         # invalidated.
         self._ids_before_restore: dict[str, bytes] = {}
-        self._voided: set[TopicPartition] = set()
+        self._invalidated: set[TopicPartition] = set()
 
     def cluster_restored(self, topic_ids: Mapping[TopicPartition, bytes]) -> None:
         """Record the partitions that were being read when the cluster was restored or emptied."""
-        self._voided.update(topic_ids)
+        self._invalidated.update(topic_ids)
         self._ids_before_restore = dict(self._topic_ids)
         self._ids_before_restore.update((name.topic, id_) for name, id_ in topic_ids.items())
 
@@ -88,7 +88,7 @@ class StartingOffsets:
         is_new = self._ids_before_restore.get(name.topic, partition.topic_id) != partition.topic_id
         if is_new and self._reset_policy in _POLICIES:
             self.look_up(partition, EARLIEST, now_ms)
-        elif name in self._voided and self._reset_policy != "earliest":
+        elif name in self._invalidated and self._reset_policy != "earliest":
             place = f"{name.topic}-{name.partition}"
             partition.fail(
                 OffsetOutOfRangeError(
@@ -159,7 +159,7 @@ class StartingOffsets:
     def forget(self, name: TopicPartition) -> None:
         """Cancel the lookup for a partition that was unassigned or has received a position."""
         self._wanted.pop(name, None)
-        self._voided.discard(name)
+        self._invalidated.discard(name)
 
     def next_tick_ms(self) -> int | None:
         """Return the time at which ``take`` must next be called, or None if no timer is needed."""

@@ -122,12 +122,12 @@ def _from_info(info: error_details_pb2.ErrorInfo, message: str) -> MillstreamErr
     """The keys of ``info.metadata`` are documented in ``errors.proto``."""
     details = dict(info.metadata)
     advice = details.get("retry", "")
-    unsure = details.get("indeterminate", "") == "true"
+    is_indeterminate = details.get("indeterminate", "") == "true"
     delay = details.get("retry_after_ms", "")
     error = CLASS_BY_CODE.get(info.reason, _errors.InternalServerError)(
         message,
         # Servers that give no advice send this only if it differs from the reason's default.
-        indeterminate=unsure if unsure or advice else None,
+        indeterminate=is_indeterminate if is_indeterminate or advice else None,
         details=details,
         retry_after_ms=int(delay) if delay.isdecimal() else 0,
     )

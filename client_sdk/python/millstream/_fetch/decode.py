@@ -189,12 +189,12 @@ def concatenate(batches: Sequence[ConsumerBatch]) -> ConsumerBatch:
         return list(chain.from_iterable(filled))
 
     times = list(chain.from_iterable(timestamps))
-    span = range(offsets[0][0], offsets[-1][-1] + 1)
+    offset_range = range(offsets[0][0], offsets[-1][-1] + 1)
     return ConsumerBatch(
         topics[0],
         partitions[0],
         epochs[0],
-        span if len(span) == len(times) else list(chain.from_iterable(offsets)),
+        offset_range if len(offset_range) == len(times) else list(chain.from_iterable(offsets)),
         times,
         optional(keys, None),
         optional(values, None),

@@ -144,7 +144,7 @@ class Draft:
         self.callback = callback
 
 
-def spans(runs: Sequence[tuple[int, T]], count: int) -> list[tuple[int, int, T]]:
+def run_ranges(runs: Sequence[tuple[int, T]], count: int) -> list[tuple[int, int, T]]:
     """Return the runs of ``count`` records as (first index, end index, value)."""
     found = []
     for begin, item in reversed(runs):
@@ -300,7 +300,7 @@ class Batch:
     def _timestamp_deltas(self, count: int) -> Sequence[int]:
         base = self.timestamps[0][1]
         deltas = array("i")
-        for begin, end, timestamp in spans(self.timestamps, count):
+        for begin, end, timestamp in run_ranges(self.timestamps, count):
             deltas.extend(array("i", (timestamp - base,)) * (end - begin))
         return deltas
 
@@ -318,7 +318,7 @@ class Batch:
             half = Batch(self.topic, self.partition, self.created_ms)
             half.timestamps = [
                 (max(0, start - begin), timestamp)
-                for start, until, timestamp in spans(self.timestamps, self.count)
+                for start, until, timestamp in run_ranges(self.timestamps, self.count)
                 if min(until, end) > max(start, begin)
             ]
             keys = columns.keys[begin:end] if columns.keys else None

@@ -8,7 +8,7 @@ from typing import Any
 
 from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
-from millstream._producer.batch import Batch, RecordMetadata, spans
+from millstream._producer.batch import Batch, RecordMetadata, run_ranges
 
 _log = get_logger("millstream")
 
@@ -18,7 +18,7 @@ def _timestamps(batch: Batch, begin: int, end: int) -> Iterable[int]:
         return repeat(batch.timestamp_ms(begin), end - begin)
     return chain.from_iterable(
         repeat(timestamp, min(until, end) - max(start, begin))
-        for start, until, timestamp in spans(batch.timestamps, batch.count)
+        for start, until, timestamp in run_ranges(batch.timestamps, batch.count)
         if min(until, end) > max(start, begin)
     )
 
@@ -52,7 +52,7 @@ class DueCallbacks:
         # The callbacks' first arguments, whose count is the number of callbacks that remain.
         self._errors: list[Iterator[MillstreamError | None]] = []
         calls = []
-        for begin, end, callback in spans(batch.callbacks, batch.count):
+        for begin, end, callback in run_ranges(batch.callbacks, batch.count):
             if callback is None or begin >= end:
                 continue
             indexes = range(begin, end)

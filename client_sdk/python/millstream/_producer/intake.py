@@ -291,7 +291,7 @@ class Intake:
             stamp_ms = int(now_s * 1000) if timestamp_ms is None else timestamp_ms
             while self._is_full(lanes, lane, size, stamp_ms) and partition is None and key is None:
                 lane = lanes.sticky or lanes.choose_sticky()
-            draft = self._room(lane, size)
+            draft = self._draft_with_space(lane, size)
             if draft is None:
                 return None
             draft.set_timestamp(stamp_ms)
@@ -374,7 +374,7 @@ class Intake:
             now_s = self._wall_s()
             if self._is_full(lanes, target, size, int(now_s * 1000)):
                 continue
-            draft = self._room(target, size, ends[-1] - before)
+            draft = self._draft_with_space(target, size, ends[-1] - before)
             if draft is None:
                 break
             upto = max(done + 1, bisect_right(ends, before + draft.free_bytes, done))
@@ -475,7 +475,7 @@ class Intake:
             lanes.sticky = None
         return True
 
-    def _room(self, lane: Lane, size: int, wanted: int = 0) -> Draft | None:
+    def _draft_with_space(self, lane: Lane, size: int, wanted: int = 0) -> Draft | None:
         """Return a draft with space for ``size`` bytes, and for up to ``wanted`` bytes if possible.
 
         Returns None if buffer.memory is exhausted.

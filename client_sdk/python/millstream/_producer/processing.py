@@ -172,7 +172,7 @@ class Processing:
                 f"{self._timeout_ms}"
             )
             if len(taken) == 1:
-                self._blame(taken[0], error)
+                self._count_failure(taken[0], error)
             else:  # The record may succeed in a transaction of its own.
                 self._failures.setdefault(_key(taken[-1]), _Failure(0, error))
         elif _is_transient(error):
@@ -182,7 +182,7 @@ class Processing:
         elif not taken:
             raise error
         elif is_from_handler or len(taken) == 1:
-            if not self._blame(taken[-1], error):
+            if not self._count_failure(taken[-1], error):
                 return 0
         else:  # A broker has rejected some output. Smaller transactions find its input record.
             self.limit = len(taken) // 2
@@ -195,7 +195,7 @@ class Processing:
         is_aborted = isinstance(error, TransactionAbortedError) and not error.retriable
         return is_aborted and not is_outage and self._call_ms >= self._timeout_ms
 
-    def _blame(self, record: ConsumerRecord, error: Exception) -> bool:
+    def _count_failure(self, record: ConsumerRecord, error: Exception) -> bool:
         """Count a failed attempt, and return True if the handler gets another attempt."""
         failure = self._failures.setdefault(_key(record), _Failure(0, error))
         if failure.attempts >= self._max_attempts:

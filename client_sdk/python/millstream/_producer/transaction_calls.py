@@ -18,7 +18,7 @@ from millstream.v1 import group_coordinator_service_pb2 as group_pb
 from millstream.v1 import transaction_service_pb2 as pb
 
 # How long calls go through any broker after the coordinator has failed to respond directly.
-_DETOUR_MS = 30_000
+_FALLBACK_MS = 30_000
 
 
 class TransactionCalls:
@@ -66,7 +66,7 @@ class TransactionCalls:
             """Return the coordinator for the first attempt. Any broker forwards the others."""
             nonlocal tried_id
             if tried_id is not None:
-                self._avoided = tried_id, client.now_ms() + _DETOUR_MS
+                self._avoided = tried_id, client.now_ms() + _FALLBACK_MS
             tried_id, self._coordinator_id = self._reachable_coordinator(), None
             if tried_id is None:
                 return client.addresses.current()

@@ -155,11 +155,11 @@ class Transactions:
             is_consequence = isinstance(error, MillstreamError) and not error.fatal
             return self._state.refusal() if is_consequence and self._state.failure else error
         if not isinstance(error, MillstreamError):
-            self._doom(TransactionAbortedError("send_offsets() was interrupted"))
+            self._fail_transaction(TransactionAbortedError("send_offsets() was interrupted"))
             return error
-        return self._doom(error)
+        return self._fail_transaction(error)
 
-    def _doom(self, error: MillstreamError) -> MillstreamError:
+    def _fail_transaction(self, error: MillstreamError) -> MillstreamError:
         reported = self._state.fail(error)
         if reported.fatal:
             self._sender.fail_all(reported)
@@ -225,7 +225,7 @@ class Transactions:
         elif error.indeterminate:
             error.fatal = True  # Nothing can reveal the outcome to this producer.
         if not error.fatal:
-            return self._doom(error)
+            return self._fail_transaction(error)
         self._sender.fail_all(error)
         return error
 
@@ -255,7 +255,9 @@ class Transactions:
         if self._abort is None or self._abort.done():
             state = self._state
             if state.may_send:
-                self._doom(TransactionAbortedError("the application has aborted the transaction"))
+                self._fail_transaction(
+                    TransactionAbortedError("the application has aborted the transaction")
+                )
             if state.phase is Phase.OPEN:
                 state.phase = Phase.ABORTING
             self._abort = self._spawn(self._run_abort(self._commit))

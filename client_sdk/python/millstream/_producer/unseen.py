@@ -22,7 +22,7 @@ class UnseenFailures:
         # For each topic and error, the records since the last message and the time of the next one.
         self._known: dict[tuple[str, str], tuple[int, float]] = {}
 
-    def tell_rest(self) -> None:
+    def report_remaining(self) -> None:
         """Log the failures that have not been reported yet, at program exit."""
         known, self._known = self._known, {}
         for (topic, code), (count, _) in known.items():
@@ -52,4 +52,4 @@ class UnseenFailures:
 
 
 unseen_failures = UnseenFailures()
-atexit.register(unseen_failures.tell_rest)
+atexit.register(unseen_failures.report_remaining)

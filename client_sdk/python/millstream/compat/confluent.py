@@ -365,22 +365,22 @@ class _Listener:
         self._consumer = consumer
         self._functions = functions
 
-    def _tell(self, name: str, places: Sequence[_Place]) -> None:
+    def _notify(self, name: str, places: Sequence[_Place]) -> None:
         function = self._functions.get(name)
         if function is not None:
             function(self._consumer, [TopicPartition(*place) for place in places])
 
     def on_assign(self, places: Sequence[_Place]) -> None:
         """Call the application's ``on_assign`` callback."""
-        self._tell("on_assign", places)
+        self._notify("on_assign", places)
 
     def on_revoke(self, places: Sequence[_Place]) -> None:
         """Call the application's ``on_revoke`` callback."""
-        self._tell("on_revoke", places)
+        self._notify("on_revoke", places)
 
     def on_lost(self, places: Sequence[_Place]) -> None:
         """Report lost partitions to the application."""
-        self._tell("on_lost" if "on_lost" in self._functions else "on_revoke", places)
+        self._notify("on_lost" if "on_lost" in self._functions else "on_revoke", places)
 
 
 class Consumer:

@@ -23,7 +23,7 @@ from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt
 from millstream._producer.sync_producer import Producer, connection_error, exceeded_quota
 from millstream.logging.line import Line
-from millstream.logging.problem_reporter import Trouble
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shortening import shorten
 from millstream.record import CODEC_NUMBERS, UnsupportedCodecError
 from millstream.record.compression import require_codec
@@ -48,7 +48,7 @@ def import_codecs(compression_type: str) -> None:
 class Delivery:
     """Delivers one list of lines at a time. Used by one thread."""
 
-    def __init__(self, topic: str, options: Mapping[str, Any], trouble: Trouble) -> None:
+    def __init__(self, topic: str, options: Mapping[str, Any], problems: ProblemReporter) -> None:
         self._topic = topic
         self._options = {
             "delivery_timeout_ms": _FOREVER_MS,
@@ -60,7 +60,7 @@ class Delivery:
         for name, value in options.items():
             if name.replace(".", "_") == "token_callback" and value is not None:
                 self._options[name] = SharedCallback(value)
-        self._trouble = trouble
+        self._problems = problems
         self._loop = _new_loop()
         self._producer: Producer | None = None
         # Each line is in one of these queues, with its index in the list.
@@ -189,7 +189,7 @@ class Delivery:
             self.error = error
             return line
         self.rejected += 1
-        self._trouble.note("rejected", f"topic {self._topic!r} rejected a log line: {error}")
+        self._problems.note("rejected", f"topic {self._topic!r} rejected a log line: {error}")
         return None
 
 

@@ -18,7 +18,11 @@ from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
 from millstream.logging.late_lines import LateLines
 from millstream.logging.line import Line
-from millstream.logging.problem_reporter import Trouble, is_writing_to_stderr, write_to_stderr
+from millstream.logging.problem_reporter import (
+    ProblemReporter,
+    is_writing_to_stderr,
+    write_to_stderr,
+)
 from millstream.logging.process_exit import process_exit
 from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream.logging.shortening import shorten
@@ -86,7 +90,7 @@ class MillstreamHandler(logging.Handler):
         self._was_closed = False
         # True once delivery has failed at exit. Later lines must not delay the exit again.
         self._failed_at_exit = False
-        self._late_lines = LateLines(self._config.new_spool(Trouble()))
+        self._late_lines = LateLines(self._config.new_spool(ProblemReporter()))
         super().__init__(level)
         self.setFormatter(self._config.formatter)
         make_library_loggers_lock_free()
@@ -156,7 +160,7 @@ class MillstreamHandler(logging.Handler):
         self._shippers = {}
         self._timed_out_at_s = float("-inf")
         self._failed_at_exit = False
-        self._late_lines = LateLines(self._config.new_spool(Trouble()))
+        self._late_lines = LateLines(self._config.new_spool(ProblemReporter()))
 
     def _is_too_late(self) -> bool:
         """While Python destroys its objects, other threads never run, and starting one hangs."""

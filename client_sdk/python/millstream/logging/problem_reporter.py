@@ -20,7 +20,7 @@ class _ThreadState(threading.local):
 _thread = _ThreadState()
 
 
-class Trouble:
+class ProblemReporter:
     """Collects problems from any thread, for the shipper's thread to report.
 
     A log call must not report them itself, because it would call other handlers from inside one.

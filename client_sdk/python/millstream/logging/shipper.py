@@ -18,7 +18,7 @@ from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
-from millstream.logging.problem_reporter import Trouble, write_to_stderr
+from millstream.logging.problem_reporter import ProblemReporter, write_to_stderr
 from millstream.logging.spool import Spool
 
 _RETRY_S = 0.25
@@ -43,11 +43,11 @@ class ShipperConfig:
     spool: Path | None
     spool_bytes: int
 
-    def new_spool(self, trouble: Trouble) -> Spool | None:
+    def new_spool(self, problems: ProblemReporter) -> Spool | None:
         """Return a new writer and reader of the spool, or None if no spool is configured."""
         if self.spool is None:
             return None
-        return Spool(self.spool, self.destination, self.spool_bytes, trouble)
+        return Spool(self.spool, self.destination, self.spool_bytes, problems)
 
 
 class _State(Enum):
@@ -75,10 +75,10 @@ class Shipper:
     def __init__(self, config: ShipperConfig) -> None:
         self._config = config
         self._pid = os.getpid()
-        self._trouble = Trouble()
-        self._spool = config.new_spool(self._trouble)
+        self._problems = ProblemReporter()
+        self._spool = config.new_spool(self._problems)
         self._queue = LineQueue(config.memory_bytes, self._spool)
-        self._delivery = Delivery(config.destination.topic, config.producer_options, self._trouble)
+        self._delivery = Delivery(config.destination.topic, config.producer_options, self._problems)
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._stops: SimpleQueue[None] = SimpleQueue()
         self._flushes: list[_Flush] = []
@@ -191,8 +191,8 @@ class Shipper:
             self._delivery.start()
             thread.start()
         except (RuntimeError, OSError) as error:
-            self._trouble.note("thread", f"cannot start a thread to send log lines: {error}")
-            self._trouble.report()
+            self._problems.note("thread", f"cannot start a thread to send log lines: {error}")
+            self._problems.report()
             self._thread = None
             self._unstarted.append(True)
         finally:
@@ -230,10 +230,10 @@ class Shipper:
         try:
             return self._ship()
         except Exception as error:  # noqa: BLE001 - such as a serializer's, or too many open files
-            self._trouble.note("unexpected", f"cannot send log lines: {error!r}")
+            self._problems.note("unexpected", f"cannot send log lines: {error!r}")
             return _State.FAILED
         finally:
-            self._trouble.report()
+            self._problems.report()
 
     def _ship(self) -> _State:
         self._note_dropped_lines()
@@ -250,13 +250,13 @@ class Shipper:
             self._confirm(settled)
         if not delivery.is_busy:
             text = f"delivering log lines to {self._config.destination} again"
-            self._trouble.resolve("delivery", text)
+            self._problems.resolve("delivery", text)
             return _State.DELIVERED
         error = delivery.error
         if error is not None and (self._is_stalled() or not error.retriable):
             destination = self._config.destination
             text = f"cannot deliver log lines to {destination}, retrying: {delivery.cause}"
-            self._trouble.note("delivery", text)
+            self._problems.note("delivery", text)
         return _State.FAILED if delivery.has_failed else _State.BUSY
 
     def _pause(self, seconds: float) -> None:
@@ -299,7 +299,7 @@ class Shipper:
             text = f"dropping log lines because {limit} used up ({self._dropped_before} so far)"
             if (quota := self._delivery.exceeded_quota) is not None:
                 text += f"; {quota.message}"
-            self._trouble.note("dropped", text)
+            self._problems.note("dropped", text)
 
     def _notice(self) -> Line:
         self._announcing = self._unannounced()
@@ -335,7 +335,7 @@ class Shipper:
             write_to_stderr(f"undelivered log lines remain in {self._spool.directory}{reason}")
         if lost := self.in_memory + self._unannounced():
             write_to_stderr(f"log lines that were not delivered: {lost}{reason}")
-        self._trouble.report()
+        self._problems.report()
         self._delivery.close()
         self._is_finished = True
         for flush in tuple(self._flushes):

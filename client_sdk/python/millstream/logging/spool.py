@@ -13,7 +13,7 @@ from pathlib import Path
 from millstream._client.clock import Real
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line, encode_entry
-from millstream.logging.problem_reporter import Trouble
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.spool_folder import (
     FOLDER_NAME,
     SpoolFolder,
@@ -32,11 +32,11 @@ _STRANDED_S = 3600.0
 class Spool:
     """One thread at a time may append, while another thread scans, reads and confirms.
 
-    Disk errors are reported to ``trouble``, and never raised.
+    Disk errors are reported to ``problems``, and never raised.
     """
 
     def __init__(
-        self, directory: Path, destination: Destination, bytes_max: int, trouble: Trouble
+        self, directory: Path, destination: Destination, bytes_max: int, problems: ProblemReporter
     ) -> None:
         self.directory = directory
         self._destination = destination
@@ -44,7 +44,7 @@ class Spool:
         # The newest file is never deleted, even once delivered, so it must be small relative to the
         # spool.
         self._file_bytes = min(_FILE_BYTES, bytes_max // 8)
-        self._trouble = trouble
+        self._problems = problems
         # This process's folders, oldest first. A new one begins after a write has failed.
         self._own: deque[SpoolFolder] = deque()
         self._writing: SpoolFolder | None = None
@@ -158,7 +158,7 @@ class Spool:
         is_old = time.time() - _last_write_ns(path) / 1e9 > _STRANDED_S
         if is_old and path not in self._stranded and file_sizes(path) and not is_in_use(path):
             self._stranded.add(path)
-            self._trouble.note(
+            self._problems.note(
                 "stranded",
                 f"the lines in {path} are kept until a handler for {destination} is started",
             )
@@ -194,10 +194,10 @@ class Spool:
                 self._count_abandoned_bytes()
             if folder.unreadable:
                 folder.unreadable = 0
-                self._trouble.note("corrupt", f"skipped corrupt or deleted lines in {folder.path}")
+                self._problems.note("corrupt", f"skipped corrupt or deleted lines in {folder.path}")
 
     def _report(self, error: Exception) -> None:
-        self._trouble.note("disk", f"cannot use the spool {self.directory}: {error}")
+        self._problems.note("disk", f"cannot use the spool {self.directory}: {error}")
 
 
 def _release(folder: SpoolFolder) -> None:

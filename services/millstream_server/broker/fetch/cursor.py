@@ -148,7 +148,7 @@ class Cursor(PushedPartition):
         """Encode an entry's header. ``cost_bytes`` is the credit that its batches cost."""
         state = self.replica.state
         nearest, self.nearest_replica_id = self.nearest_replica_id, None
-        high_watermark, log_start_offset = self.tell_progress()
+        high_watermark, log_start_offset = self.take_progress()
         stable_offset = self.replica.last_stable_offset
         return progress_header(
             *self.key,

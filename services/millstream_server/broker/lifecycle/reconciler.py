@@ -300,7 +300,9 @@ class Reconciler:
         """Truncate the log where the corruption starts, and reopen the intact part."""
         key = (topic.topic_id, state.number)
         error = str(replica.log.failure or "no corruption was detected since the broker started")
-        log = await run_job(self._upkeep, partial(self._context.directory.cut_damaged_log, *key))
+        log = await run_job(
+            self._upkeep, partial(self._context.directory.truncate_corrupt_log, *key)
+        )
         _log.error(
             "corrupt log truncated at an operator's request, later records are lost",
             **self._log_fields(key),

@@ -13,7 +13,7 @@ _PAUSES = 10
 # records. Otherwise a consumer would never catch up.
 _BYTES_PER_S_MIN = 16 * 1024 * 1024
 _TIMES_NEW = 2
-_LATELY_S = 1.0
+_RECENT_S = 1.0
 
 
 class ColdReads:
@@ -35,10 +35,10 @@ class ColdReads:
     def new_bytes_per_s(self, now_s: float) -> float:
         """Return the recent rate of new records, in bytes per second."""
         passed_s = now_s - self._new_since_s
-        if passed_s >= _LATELY_S:
+        if passed_s >= _RECENT_S:
             self._new_per_s = self._new_bytes / passed_s
             self._new_bytes, self._new_since_s = 0, now_s
-        return self._new_per_s if now_s - self._written_at_s <= _LATELY_S else 0.0
+        return self._new_per_s if now_s - self._written_at_s <= _RECENT_S else 0.0
 
     def wait_s(self, now_s: float) -> float:
         """Return the seconds until the next cold read is allowed, or 0 if it is allowed now."""

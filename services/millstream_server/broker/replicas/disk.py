@@ -25,7 +25,7 @@ _RESERVE_PARTS_MAX = 20
 _REFUSED_MS = 5_000
 
 
-class DiskRoom:
+class DiskSpace:
     """Decides whether there is space to append. No I/O: the caller passes in the disk usage, errors
     and times."""
 
@@ -99,7 +99,7 @@ class Disk:
         self._clock = clock
         self._directory = directory
         self._reads = reads
-        self._room = DiskRoom(config.disk_reserve_bytes, config.disk_retry_ms)
+        self._space = DiskSpace(config.disk_reserve_bytes, config.disk_retry_ms)
         # The bytes appended since the disk usage was read, and how many of them trigger a new read.
         self._unseen_bytes = 0
         self._look_after_bytes = config.disk_look_after_bytes
@@ -111,10 +111,10 @@ class Disk:
         # Called once, when the log directory fails.
         self.on_offline: Callable[[StorageError], None] | None = None
 
-    def take_room(self, size_bytes: int, *, essential: bool) -> None:
+    def reserve_space(self, size_bytes: int, *, essential: bool) -> None:
         """Count an append, or raise ServiceError if the disk is known to be full."""
-        if self._room.was_short:
-            self._room.check(self._clock.monotonic_ms(), essential=essential)
+        if self._space.was_short:
+            self._space.check(self._clock.monotonic_ms(), essential=essential)
         self._unseen_bytes += size_bytes
         if self._unseen_bytes >= self._look_after_bytes and not self._asking:
             self._asking = True
@@ -128,10 +128,10 @@ class Disk:
     def note_usage(self, usage: tuple[int, int]) -> None:
         """Record the disk's total and free bytes."""
         self._unseen_bytes = 0
-        if not self._room.note_usage(*usage):
+        if not self._space.note_usage(*usage):
             return
         facts = {"free_bytes": usage[1], "total_bytes": usage[0]}
-        if self._room.is_low:
+        if self._space.is_low:
             _log.warning("disk is nearly full, rejecting appends", **facts)
         else:
             _log.info("disk has free space again, accepting appends", **facts)
@@ -140,22 +140,22 @@ class Disk:
     def refuses(self) -> bool:
         """True while appends are rejected for lack of space or permissions. Other brokers should
         then lead the partitions."""
-        return self._room.refuses(self._clock.monotonic_ms())
+        return self._space.refuses(self._clock.monotonic_ms())
 
     @property
     def rejection_reason(self) -> str:
         """Why appends are rejected for lack of space, or an empty string if they are not."""
-        return self._room.rejection_reason(self._clock.monotonic_ms())
+        return self._space.rejection_reason(self._clock.monotonic_ms())
 
     def note_refusal(self, error: StorageError) -> bool:
         """Record the error and return True if it was caused by a lack of space or permissions."""
         now_ms = self._clock.monotonic_ms()
         if isinstance(error, DiskFullError):
-            if self._room.note_full(str(error), now_ms):
+            if self._space.note_full(str(error), now_ms):
                 _log.warning("disk is full, rejecting appends", reason=str(error))
             return True
         if isinstance(error, DiskRefusedError):
-            self._room.note_refused(now_ms)
+            self._space.note_refused(now_ms)
             return True
         return False
 

@@ -7,7 +7,7 @@ counts until the change appears in the leader's own image.
 
 from collections.abc import Iterable, Mapping
 
-_NOBODY: frozenset[int] = frozenset()
+_NO_REPLICAS: frozenset[int] = frozenset()
 _ABOVE_ALL = 1 << 64
 
 
@@ -26,20 +26,20 @@ class InSyncSet:
     )
 
     def __init__(self) -> None:
-        self.committed = _NOBODY
+        self.committed = _NO_REPLICAS
         # The maximal ISR, for which the high watermark must wait: the replicas that are committed,
         # proposed, or about to be proposed.
-        self.maximal = _NOBODY
+        self.maximal = _NO_REPLICAS
         self.min_size = 1
         # True if the committed ISR has at least ``min.insync.replicas`` members.
         self.enough = False
         self.partition_epoch = -1
         # The members of all proposals for the current partition epoch. The controller accepts at
         # most one of these proposals, and none for an older epoch.
-        self._proposed = _NOBODY
+        self._proposed = _NO_REPLICAS
         # True if the outcome of a proposal is unknown. Only the image will show it.
         self.in_doubt = False
-        self._joiners = _NOBODY
+        self._joiners = _NO_REPLICAS
 
     @property
     def proposed(self) -> bool:
@@ -57,7 +57,7 @@ class InSyncSet:
         proposal for the same epoch is in doubt, because its success may have caused the rejection.
         """
         if partition_epoch == self.partition_epoch and not self.in_doubt:
-            self._proposed = _NOBODY
+            self._proposed = _NO_REPLICAS
             self._recompute()
 
     def doubt(self, partition_epoch: int) -> None:
@@ -79,7 +79,7 @@ class InSyncSet:
             return False
         if partition_epoch > self.partition_epoch:
             # A proposal for an older epoch either caused this change or can never be accepted.
-            self._proposed = _NOBODY
+            self._proposed = _NO_REPLICAS
             self.in_doubt = False
         self.committed = frozenset(members)
         self.partition_epoch = partition_epoch

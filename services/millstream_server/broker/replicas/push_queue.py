@@ -103,7 +103,7 @@ class PushedPartition(ABC):
             or self.sent_start != self.replica.log.start_offset
         )
 
-    def tell_progress(self) -> tuple[int, int]:
+    def take_progress(self) -> tuple[int, int]:
         """Return the high watermark and the log start offset, and mark them as sent."""
         self.sent_watermark = self.replica.state.high_watermark
         self.sent_start = self.replica.log.start_offset

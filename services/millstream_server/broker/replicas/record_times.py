@@ -34,7 +34,7 @@ def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_m
                 raise InvalidTimestamp(violation)
 
 
-def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int) -> str:
+def timestamp_warning(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int) -> str:
     """Describe what is suspicious about the timestamps, or return an empty string. ``retention_ms``
     is negative if retention is unlimited."""
     for batch in batches:

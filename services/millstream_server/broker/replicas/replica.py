@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.appends import Append, Outcome
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.counters import TopicCounters
 from millstream_server.broker.replicas.partition import Partition, Role
-from millstream_server.broker.replicas.record_times import doubt_times
+from millstream_server.broker.replicas.record_times import timestamp_warning
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
@@ -112,7 +112,7 @@ class Replica:
         # behind them.
         self.checking = 0
         # True once a warning about odd timestamps was logged.
-        self._doubted = False
+        self._warned_of_times = False
         self._published = (-1, -1)
         self._pushed = (self._published, -1, -1, False)
         # Called when a client begins to read from this replica while it is a follower.
@@ -170,7 +170,7 @@ class Replica:
         """Like ``append``, for a marker. It may use the disk's reserve, because an open transaction
         stalls the partition's consumers."""
         context, state, data = self._context, self.state, marker_batch(marker)
-        context.disk.take_room(len(data), essential=True)
+        context.disk.reserve_space(len(data), essential=True)
         try:
             batches = [IncomingBatch(data, parse_header(data))]
             staged = self.log.stage(batches, state.leader_epoch, context.clock.wall_ms())
@@ -222,7 +222,7 @@ class Replica:
         context, state, log, settings = self._context, self.state, self.log, self.settings
         if settings.log_append_time != settings.original_log_append_time:
             batches = [retyped(batch) for batch in batches]
-        context.disk.take_room(size, essential=self.internal)
+        context.disk.reserve_space(size, essential=self.internal)
         try:
             context.writer.admit(size)
             staged = log.stage(batches, state.leader_epoch, context.clock.wall_ms())
@@ -233,10 +233,10 @@ class Replica:
             append.append_timestamp_ms = staged.append_timestamp_ms
         append.appended_at_s = context.loop_time()
         append.last_offset = staged.end_offset - 1
-        if not (self._doubted or settings.log_append_time) and (
-            doubt := doubt_times(batches, staged.append_timestamp_ms, settings.retention_ms)
+        if not (self._warned_of_times or settings.log_append_time) and (
+            warning := timestamp_warning(batches, staged.append_timestamp_ms, settings.retention_ms)
         ):
-            self._warn_of_times(doubt, staged.base_offset, batches[0].header.base_timestamp_ms)
+            self._warn_of_times(warning, staged.base_offset, batches[0].header.base_timestamp_ms)
         self.counters.bytes_in += size
         if not self.internal:
             context.cold_reads.written(size, append.appended_at_s)
@@ -244,11 +244,11 @@ class Replica:
         state.appended(staged.end_offset)
         context.writer.submit(log, staged, partial(self._written, append))
 
-    def _warn_of_times(self, doubt: str, offset: int, timestamp_ms: int) -> None:
+    def _warn_of_times(self, warning: str, offset: int, timestamp_ms: int) -> None:
         """Warn once about timestamps that would make lookups by time return surprising results."""
-        self._doubted = True
+        self._warned_of_times = True
         _log.warning(
-            f"{doubt}; retention uses the append time of the records",
+            f"{warning}; retention uses the append time of the records",
             topic=self.state.topic,
             partition=self.state.number,
             offset=offset,

@@ -68,7 +68,7 @@ def wanted_in_sync(
         wanted = [
             replica_id
             for replica_id in wanted
-            if replica_id in target or not _heard(partition, replica_id)
+            if replica_id in target or not _has_reported(partition, replica_id)
         ]
     return tuple(wanted) if committed != frozenset(wanted) else None
 
@@ -90,12 +90,12 @@ def _stays(
     partition: Partition, node_id: int, brokers: Brokers, now_ms: int, lag_ms_max: int
 ) -> bool:
     lag_ms = partition.lag_ms(node_id, now_ms)
-    if not _heard(partition, node_id):
+    if not _has_reported(partition, node_id):
         return lag_ms <= max(lag_ms_max, brokers.session_ms.get(node_id, 0))
     return lag_ms <= lag_ms_max and node_id not in brokers.draining
 
 
-def _heard(partition: Partition, node_id: int) -> bool:
+def _has_reported(partition: Partition, node_id: int) -> bool:
     """Return True if a follower has reported in this leader epoch, and so knows the leader."""
     return partition.followers.node_epoch(node_id) > 0
 
@@ -112,10 +112,10 @@ def _end_of_recovery(
     looked_ms = partition.followers.looked_ms
     if looked_ms is None:
         return None
-    all_cut = all(
+    all_truncated = all(
         node_id == partition.node_id
         or node_id not in eligible
         or partition.followers.is_known(node_id, eligible)
         for node_id in partition.replicas
     )
-    return (partition.node_id,) if all_cut or now_ms - looked_ms > lag_ms_max else None
+    return (partition.node_id,) if all_truncated or now_ms - looked_ms > lag_ms_max else None

@@ -185,7 +185,7 @@ class LeaderLink:
         tasks: list[asyncio.Task[None]] = []
         try:
             for lane, call in calls.items():
-                await self._greet(call, lane, session_id)
+                await self._handshake(call, lane, session_id)
             self._connected = True
             for followed in tuple(self._followed.values()):
                 followed.attach(self)
@@ -202,7 +202,7 @@ class LeaderLink:
             for call in calls.values():
                 call.cancel()
 
-    async def _greet(self, call: Any, lane: FollowerLane, session_id: int) -> None:
+    async def _handshake(self, call: Any, lane: FollowerLane, session_id: int) -> None:
         hello = pb.ReplicationHello(
             cluster_id=self._cluster_id,
             follower_id=self._context.node_id,

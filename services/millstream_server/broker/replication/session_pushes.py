@@ -103,7 +103,7 @@ class FollowerCursor(PushedPartition):
         known = before >= replica.log.start_offset
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
         producers = self._producers() if self.is_new else b""
-        progress = self.tell_progress()
+        progress = self.take_progress()
         entry = push_entry(self.key, transfer, previous_epoch, run.data, *progress, producers)
         transfer.pushed(run.next_offset)
         self.is_new = False
@@ -112,7 +112,7 @@ class FollowerCursor(PushedPartition):
     def progress(self) -> tuple[bytes, ...]:
         """Return an entry with the high watermark and the log start offset, but no records."""
         producers = self._producers() if self.is_new and self.transfer.next_offset else b""
-        return progress_entry(self.key, self.transfer, *self.tell_progress(), producers)
+        return progress_entry(self.key, self.transfer, *self.take_progress(), producers)
 
     def _producers(self) -> bytes:
         """Return a snapshot of the producer state if the earlier records are not on this disk, so

@@ -79,14 +79,16 @@ def plan_replication(
     from millstream_metadata.partitions.placement import raise_replication
 
     racks = {broker["nodeId"]: broker["rack"] for broker in brokers}
-    takers = {broker["nodeId"] for broker in brokers if not broker["decommissioning"]}
-    factor = factor or automatic_factor(len(takers))
-    if factor > len(takers):
+    destinations = {broker["nodeId"] for broker in brokers if not broker["decommissioning"]}
+    factor = factor or automatic_factor(len(destinations))
+    if factor > len(destinations):
         raise CommandError(
-            f"replication factor {factor} exceeds the number of usable brokers, {len(takers)}; "
-            "`millstream broker list` shows the brokers"
+            f"replication factor {factor} exceeds the number of usable brokers, "
+            f"{len(destinations)}; `millstream broker list` shows the brokers"
         )
-    raised = raise_replication(partitions, factor, racks, takers=takers, down=unavailable)
+    raised = raise_replication(
+        partitions, factor, racks, destinations=destinations, down=unavailable
+    )
     blocked = {place: ids for place, ids in raised.items() if unavailable.keys() & ids}
     before = {place: len(partitions[place]) for place in raised}
     running = {}

@@ -19,8 +19,7 @@ from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
-from millstream_server.coordinator.serving import messages
-from millstream_server.coordinator.serving import topic_visibility as hiding
+from millstream_server.coordinator.serving import messages, topic_visibility
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_lag import GroupLags
 from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
@@ -112,7 +111,7 @@ class CoordinatorCalls:
         response = pb.FetchOffsetsResponse(
             offsets=[messages.committed_offset(*entry, topics) for entry in found]
         )
-        hiding.hide_in_offsets(response, access)
+        topic_visibility.hide_in_offsets(response, access)
         return response
 
     async def _commit_offsets(
@@ -266,7 +265,7 @@ class CoordinatorCalls:
         shard = self._shards.of_group(request.group_id)
         group = await shard.call(lambda core, _: core.groups.describe(request.group_id))
         response = messages.described_group(group, shard.lease.shard, self._shards.topics)
-        hiding.hide_in_group(response, access)
+        topic_visibility.hide_in_group(response, access)
         return response
 
     async def _delete_group(

@@ -28,8 +28,7 @@ from millstream_server.coordinator.groups.state.changes import (
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.serving import messages
-from millstream_server.coordinator.serving import topic_visibility as hiding
+from millstream_server.coordinator.serving import messages, topic_visibility
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
@@ -69,7 +68,7 @@ class MemberSessionStream:
         # Set when the stream should close after sending ``_out`` and the outstanding responses.
         self._ending = False
         self._wake = asyncio.Event()
-        self._room = asyncio.Event()
+        self._has_capacity = asyncio.Event()
 
     async def run(self, first: pb.SessionRequest, stream: Stream) -> None:
         """Serve until either side ends the stream. ``first`` is its first message, which was
@@ -87,7 +86,7 @@ class MemberSessionStream:
     def push(self, message: AssignmentPush) -> None:
         """Send an assignment."""
         assignment = messages.assignment(message, self._shards.topics)
-        hiding.hide_in_assignment(assignment, self._access)
+        topic_visibility.hide_in_assignment(assignment, self._access)
         self._send(pb.SessionResponse(assignment=assignment))
 
     def end(self, error: ServiceError) -> None:
@@ -125,7 +124,7 @@ class MemberSessionStream:
 
         def done(reply: Any, error: ServiceError | None) -> None:
             self._unanswered -= 1
-            self._room.set()
+            self._has_capacity.set()
             if error is not None:
                 self.end(error)
                 return
@@ -143,8 +142,8 @@ class MemberSessionStream:
                 if await self._handle(request):
                     break
                 while self._unanswered >= self._config.stream_unanswered_max:
-                    self._room.clear()
-                    await self._room.wait()
+                    self._has_capacity.clear()
+                    await self._has_capacity.wait()
                 request = await stream.read()
         except ServiceError as error:
             self.end(error)
@@ -176,11 +175,11 @@ class MemberSessionStream:
     def _join(self, correlation_id: int, message: pb.Join) -> None:
         if self._shard is not None and message.group_id != self._group_id:
             raise ServiceError(Reason.INVALID_REQUEST, "group_id: a stream belongs to one group")
-        hiding.ignore_hidden_names(message.owned, self._access)
+        topic_visibility.ignore_hidden_names(message.owned, self._access)
         request = self._admission.check_join(
             messages.join_request(message, self._client_host, self._shards.topics)
         )
-        request = replace(request, may_see=partial(hiding.may_read, self._access))
+        request = replace(request, may_see=partial(topic_visibility.may_read, self._access))
         if self._member_id and request.member_id != self._member_id:
             raise ServiceError(Reason.INVALID_REQUEST, "member_id: a stream belongs to one member")
         shard = self._shards.of_group(request.group_id)
@@ -201,7 +200,7 @@ class MemberSessionStream:
 
     def _heartbeat(self, shard: GroupRuntime, correlation_id: int, message: pb.Heartbeat) -> None:
         self._check_member(message.member_id)
-        hiding.ignore_hidden_names(message.owned, self._access)
+        topic_visibility.ignore_hidden_names(message.owned, self._access)
         request = HeartbeatRequest(
             self._group_id,
             self._member_id,

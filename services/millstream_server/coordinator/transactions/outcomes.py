@@ -51,7 +51,7 @@ class OutcomeSender:
         )
         attempts = [partial(self._write_markers, outcome, set(transaction.partitions))]
         attempts += [
-            partial(self._tell_group, outcome, group_id)
+            partial(self._notify_group, outcome, group_id)
             for group_id in sorted(transaction.group_ids)
         ]
         async with asyncio.TaskGroup() as tasks:
@@ -115,7 +115,7 @@ class OutcomeSender:
             if result.error
         }
 
-    async def _tell_group(self, outcome: pb.TransactionOutcome, group_id: str) -> None:
+    async def _notify_group(self, outcome: pb.TransactionOutcome, group_id: str) -> None:
         image = self._image()
         _, owner = coordinator_of(image, group_id)
         stub = pb_grpc.PendingOffsetsServiceStub(self._channels.to(owner.node_id, owner.address))

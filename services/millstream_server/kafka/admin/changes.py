@@ -38,10 +38,10 @@ class Change:
         self._check_in_touch()
         return self._plane.image
 
-    async def audited(self, twin: Message, work: Callable[[], Awaitable[T]]) -> T:
+    async def audited(self, grpc_request: Message, work: Callable[[], Awaitable[T]]) -> T:
         """Do the work for one part, and write the audit line of its twin."""
         await asyncio.sleep(0)  # thousands of parts may be rejected without waiting for anything
-        return await self._call.audited(twin, work(), self.topic_name)
+        return await self._call.audited(grpc_request, work(), self.topic_name)
 
     async def execute(self, write: pb.ExecuteRequest) -> pb.ExecuteResponse:
         """Forward a write to the controller, and wait until this node's image has it. Raises

@@ -204,11 +204,11 @@ async def _alter(
     unset: Sequence[str],
     validate_only: bool,
 ) -> None:
-    twin = public.AlterConfigsRequest(
+    grpc_request = public.AlterConfigsRequest(
         topic=topic.name, set=values, unset=unset, validate_only=validate_only
     )
 
     async def work() -> None:
-        await change.execute(pb.ExecuteRequest(alter_configs=twin))
+        await change.execute(pb.ExecuteRequest(alter_configs=grpc_request))
 
-    await change.audited(twin, work)
+    await change.audited(grpc_request, work)

@@ -43,7 +43,7 @@ _BROKER_ENDPOINTS, _CONTROLLER_ENDPOINTS = 1, 2
 _Wanted = str | bytes
 
 
-class _Question(NamedTuple):
+class _RequestKey(NamedTuple):
     """The properties of a Metadata request that its response depends on."""
 
     version: int
@@ -74,7 +74,7 @@ class Discovery:
         self._auto_create_topics = auto_create_topics
         self._plane = plane
         self._images = images
-        self._kept: dict[_Question, bytes] = {}
+        self._kept: dict[_RequestKey, bytes] = {}
         self._kept_bytes = 0
         # By the hash of a client's host and id.
         self._stale_answers: Counter[int] = Counter()
@@ -86,29 +86,29 @@ class Discovery:
     async def describe_topics(self, request: metadata.MetadataRequest, call: Call) -> bytes:
         """Serve Metadata, and return the encoded response."""
         self._check_in_touch(call)
-        question = _question(request, call)
+        request_key = _request_key(request, call)
         access = call.caller.access
         # A response that depends on the caller's permissions is not cached.
         shared = not access.restricted or not (
-            question.topics is None
-            or question.topic_operations
-            or question.cluster_operations
+            request_key.topics is None
+            or request_key.topic_operations
+            or request_key.cluster_operations
             or call.amendments
         )
-        named = (find_topic(self._plane.image, topic) for topic in question.topics or ())
+        named = (find_topic(self._plane.image, topic) for topic in request_key.topics or ())
         await self._departures.wait_for_successors(list(filter(None, named)), call.version)
         errors: dict[_Wanted, ErrorCode] = {}
-        if question.topics is None:
+        if request_key.topics is None:
             await self._images.catch_up()
-        elif question not in self._kept:
+        elif request_key not in self._kept:
             errors = await self._find(
-                question.topics, call, create=request.allow_auto_topic_creation
+                request_key.topics, call, create=request.allow_auto_topic_creation
             )
-        if shared and question in self._kept:
-            return self._kept[question]
+        if shared and request_key in self._kept:
+            return self._kept[request_key]
         if not call.listener:  # ListenerWarnings reports the named listeners
             self._report_missing_listeners()
-        response = _response(self._plane.image, question, errors, self._departures, access)
+        response = _response(self._plane.image, request_key, errors, self._departures, access)
         amendments, call.amendments = call.amendments, ()
         for amend in amendments:
             amend(response)
@@ -116,7 +116,7 @@ class Discovery:
         metadata.API.writers[call.version](pieces, response)
         encoded = b"".join(pieces)
         if shared and not any(topic.error_code for topic in response.topics):
-            self._keep(question, encoded)
+            self._keep(request_key, encoded)
         return encoded
 
     async def describe_brokers(
@@ -230,10 +230,10 @@ class Discovery:
                     action="upgrade all nodes, then restart that node with kafka.listener set",
                 )
 
-    def _keep(self, question: _Question, encoded: bytes) -> None:
+    def _keep(self, request_key: _RequestKey, encoded: bytes) -> None:
         if len(self._kept) >= _KEPT_RESPONSES_MAX or self._kept_bytes >= _KEPT_BYTES_MAX:
             self._forget()
-        self._kept[question] = encoded
+        self._kept[request_key] = encoded
         self._kept_bytes += len(encoded)
 
     def _image_changed(self, delta: Delta) -> None:
@@ -246,12 +246,12 @@ class Discovery:
         self._kept_bytes = 0
 
 
-def _question(request: metadata.MetadataRequest, call: Call) -> _Question:
+def _request_key(request: metadata.MetadataRequest, call: Call) -> _RequestKey:
     topics: tuple[_Wanted, ...] | None = None
     # Version 0 has no null, and asks for all topics by naming none.
     if request.topics is not None and (request.topics or call.version > 0 or call.amendments):
         topics = tuple(dict.fromkeys(map(wanted_topic, request.topics)))
-    return _Question(
+    return _RequestKey(
         call.version,
         call.listener,
         topics,
@@ -277,37 +277,37 @@ def _why_missing(wanted: _Wanted) -> ErrorCode:
 
 def _response(
     image: Image,
-    question: _Question,
+    request_key: _RequestKey,
     errors: Mapping[_Wanted, ErrorCode],
     departures: Departures,
     access: Access,
 ) -> metadata.MetadataResponse:
-    nodes = listing.listed_nodes(image, question.listener)
+    nodes = listing.listed_nodes(image, request_key.listener)
     listed = {node.node_id for node in nodes}
     online = {node.node_id for node in nodes if not node.log_dir_offline}
     topics = []
-    for wanted in sorted(image.topic_ids) if question.topics is None else question.topics:
-        if question.topics is None and not access.permits(TOPIC, wanted):
+    for wanted in sorted(image.topic_ids) if request_key.topics is None else request_key.topics:
+        if request_key.topics is None and not access.permits(TOPIC, wanted):
             continue
         topic = find_topic(image, wanted)
         if topic is None:
             # When in doubt, return an error after which clients retry and keep their records.
             found = _missing_topic(wanted, errors.get(wanted, ErrorCode.LEADER_NOT_AVAILABLE))
         else:
-            found = listing.listed_topic(topic, listed, online, question.version)
-        if question.topic_operations:
+            found = listing.listed_topic(topic, listed, online, request_key.version)
+        if request_key.topic_operations:
             found.topic_authorized_operations = authorized_operations(
                 access, TOPIC, found.name or ""
             )
         topics.append(found)
-    named = list(filter(None, (find_topic(image, topic) for topic in question.topics or ())))
-    nodes += departures.still_listed(image, named, question.version, question.listener)
+    named = list(filter(None, (find_topic(image, topic) for topic in request_key.topics or ())))
+    nodes += departures.still_listed(image, named, request_key.version, request_key.listener)
     response = metadata.MetadataResponse(
         brokers=[
             metadata.MetadataResponseBroker(
                 node_id=node.node_id,
-                host=node.listener(question.listener).kafka_host,
-                port=node.listener(question.listener).kafka_port,
+                host=node.listener(request_key.listener).kafka_host,
+                port=node.listener(request_key.listener).kafka_port,
                 rack=node.rack or None,
             )
             for node in nodes
@@ -316,7 +316,7 @@ def _response(
         controller_id=listing.controller_id(nodes),
         topics=topics,
     )
-    if question.cluster_operations:
+    if request_key.cluster_operations:
         response.cluster_authorized_operations = _cluster_operations(access)
     return response
 

@@ -90,9 +90,9 @@ def _in_need(image: Image, kind: int) -> list[Place]:
 async def _elect(
     change: Change, kind: int, targets: Iterable[public.ElectionTarget]
 ) -> public.ElectLeadersResponse:
-    twin = public.ElectLeadersRequest(kind=_KINDS[kind], partitions=targets)
+    grpc_request = public.ElectLeadersRequest(kind=_KINDS[kind], partitions=targets)
 
     async def work() -> public.ElectLeadersResponse:
-        return (await change.execute(pb.ExecuteRequest(elect_leaders=twin))).elect_leaders
+        return (await change.execute(pb.ExecuteRequest(elect_leaders=grpc_request))).elect_leaders
 
-    return await change.audited(twin, work)
+    return await change.audited(grpc_request, work)

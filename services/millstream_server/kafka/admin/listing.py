@@ -12,7 +12,7 @@ from millstream_server.kafka.protocol.messages.metadata import (
     MetadataResponseTopic,
 )
 
-_NOBODY = -1
+_NO_NODE = -1
 _FIRST_VERSION_WITH_LISTENER_NOT_FOUND = 6
 
 
@@ -30,7 +30,7 @@ def controller_id(nodes: Sequence[NodeState]) -> int:
     Kafka port, and any node forwards writes to it. All nodes choose the same node, preferably a
     broker that is not leaving."""
     live = [node for node in nodes if not node.fenced]
-    return min(live, key=lambda node: not node.may_lead).node_id if live else _NOBODY
+    return min(live, key=lambda node: not node.may_lead).node_id if live else _NO_NODE
 
 
 def listed_topic(
@@ -45,9 +45,9 @@ def listed_topic(
     for partition in topic.partitions:
         leader_id, code = partition.leader_id, ErrorCode.NONE
         if leader_id is None:
-            leader_id, code = _NOBODY, ErrorCode.LEADER_NOT_AVAILABLE
+            leader_id, code = _NO_NODE, ErrorCode.LEADER_NOT_AVAILABLE
         elif leader_id not in listed:
-            leader_id, code = _NOBODY, unlisted
+            leader_id, code = _NO_NODE, unlisted
         partitions.append(
             MetadataResponsePartition(
                 error_code=code,

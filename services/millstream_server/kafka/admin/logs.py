@@ -57,7 +57,7 @@ class Logs:
         results, deletions = {}, {}
         for place, offset in offsets.items():
             name, number = place
-            code = self._objection(place, offset)
+            code = self._deletion_error(place, offset)
             results[place] = delete.DeleteRecordsPartitionResult(
                 partition_index=number, low_watermark=-1, error_code=code
             )
@@ -83,7 +83,7 @@ class Logs:
             ]
         )
 
-    def _objection(self, place: Place, offset: int) -> ErrorCode:
+    def _deletion_error(self, place: Place, offset: int) -> ErrorCode:
         image = self._plane.image
         try:
             topic = image.topics[find_partition(image, place)[0]]
@@ -100,20 +100,20 @@ class Logs:
     async def _delete(
         self, change: Change, deletions: Iterable[public.RecordDeletion]
     ) -> public.DeleteRecordsResponse:
-        twin = public.DeleteRecordsRequest(deletions=deletions)
+        grpc_request = public.DeleteRecordsRequest(deletions=deletions)
 
         async def work() -> public.DeleteRecordsResponse:
             if self._broker is None:
                 raise ServiceError(Reason.NOT_LEADER, "this node only coordinates groups")
             try:
                 async with asyncio.timeout(change.left_ms() / 1000):
-                    return await self._broker.offsets.delete_records(twin, change.caller)
+                    return await self._broker.offsets.delete_records(grpc_request, change.caller)
             except TimeoutError:
                 raise ServiceError(
                     Reason.TIMED_OUT, "timed out waiting for all replicas to delete the records"
                 ) from None
 
-        return await change.audited(twin, work)
+        return await change.audited(grpc_request, work)
 
     async def describe_log_dirs(
         self, request: describe.DescribeLogDirsRequest, call: Call

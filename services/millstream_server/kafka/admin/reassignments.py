@@ -30,13 +30,13 @@ async def alter_reassignments(
     """Start or cancel reassignments. If a partition is named twice, the last entry applies."""
     change = await changes.begin(call, request.timeout_ms)
     any_factor = request.allow_replication_factor_change
-    wishes = {
+    requested = {
         (topic.name, partition.partition_index): partition.replicas
         for topic in request.topics
         for partition in topic.partitions
     }
     results, moves = {}, {}
-    for place, replicas in wishes.items():
+    for place, replicas in requested.items():
         results[place] = alter.ReassignablePartitionResponse(partition_index=place[1])
         with errors_into(results[place]):
             moves[place] = _move(change.image, place, replicas, any_factor=any_factor)
@@ -74,13 +74,13 @@ def _move(
 async def _reassign(
     change: Change, moves: Iterable[public.PartitionReassignment]
 ) -> public.AlterPartitionReassignmentsResponse:
-    twin = public.AlterPartitionReassignmentsRequest(partitions=moves)
+    grpc_request = public.AlterPartitionReassignmentsRequest(partitions=moves)
 
     async def work() -> public.AlterPartitionReassignmentsResponse:
-        write = pb.ExecuteRequest(alter_partition_reassignments=twin)
+        write = pb.ExecuteRequest(alter_partition_reassignments=grpc_request)
         return (await change.execute(write)).alter_partition_reassignments
 
-    return await change.audited(twin, work)
+    return await change.audited(grpc_request, work)
 
 
 async def list_reassignments(

@@ -59,7 +59,7 @@ def admin_routes(
     topic_admin = Topics(changes, config.topic_configs, plane.retention)
     configs = Configs(images, changes, config, node_id, plane.retention)
     logs = Logs(plane, changes, config, broker)
-    cluster, twin = always(CLUSTER), METADATA_SERVICE.rows
+    cluster, grpc_rows = always(CLUSTER), METADATA_SERVICE.rows
     return [
         Route(
             ENCODED_METADATA,
@@ -81,7 +81,7 @@ def admin_routes(
             Operation.CREATE,
             _topics_by_name,
             denials.CREATE_TOPICS,
-            audit=twin["CreateTopic"],
+            audit=grpc_rows["CreateTopic"],
         ),
         Route(
             delete_topics.API,
@@ -89,7 +89,7 @@ def admin_routes(
             Operation.DELETE,
             _deleted_topics,
             denials.deleted_topics,
-            audit=twin["DeleteTopic"],
+            audit=grpc_rows["DeleteTopic"],
         ),
         Route(
             create_partitions.API,
@@ -97,7 +97,7 @@ def admin_routes(
             Operation.ALTER,
             _topics_by_name,
             denials.CREATE_PARTITIONS,
-            audit=twin["CreatePartitions"],
+            audit=grpc_rows["CreatePartitions"],
         ),
         Route(
             describe_configs.API,
@@ -112,7 +112,7 @@ def admin_routes(
             Operation.ALTER_CONFIGS,
             configured_resources,
             denials.ALTER_KEYS,
-            audit=twin["AlterConfigs"],
+            audit=grpc_rows["AlterConfigs"],
         ),
         Route(
             alter_configs.API,
@@ -120,7 +120,7 @@ def admin_routes(
             Operation.ALTER_CONFIGS,
             configured_resources,
             denials.ALTER_CONFIGS,
-            audit=twin["AlterConfigs"],
+            audit=grpc_rows["AlterConfigs"],
         ),
         Route(
             delete_records.API,
@@ -150,7 +150,7 @@ def admin_routes(
             Operation.ALTER,
             cluster,
             denials.elections,
-            audit=twin["ElectLeaders"],
+            audit=grpc_rows["ElectLeaders"],
         ),
         Route(
             alter_partition_reassignments.API,
@@ -158,7 +158,7 @@ def admin_routes(
             Operation.ALTER,
             cluster,
             whole(alter_partition_reassignments.AlterPartitionReassignmentsResponse),
-            audit=twin["AlterPartitionReassignments"],
+            audit=grpc_rows["AlterPartitionReassignments"],
         ),
         Route(
             list_partition_reassignments.API,

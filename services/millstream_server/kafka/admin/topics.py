@@ -121,7 +121,7 @@ async def _create(
     change: Change, asked: create.CreatableTopic, validate_only: bool
 ) -> public.Topic:
     chosen = sorted(asked.assignments, key=attrgetter("partition_index"))
-    twin = public.CreateTopicRequest(
+    grpc_request = public.CreateTopicRequest(
         name=asked.name,
         partition_count=len(chosen) or max(0, asked.num_partitions),
         replication_factor=len(chosen[0].broker_ids)
@@ -136,14 +136,14 @@ async def _create(
         for config in asked.configs:
             if config.value is None:
                 raise ServiceError(Reason.INVALID_CONFIG, f"{config.name} has no value")
-        write = pb.ExecuteRequest(create_topic=twin)
+        write = pb.ExecuteRequest(create_topic=grpc_request)
         if chosen:
             replicas = _assignments(assignment.broker_ids for assignment in chosen)
-            assigned = pb.CreateAssignedTopic(request=twin, assignments=replicas)
+            assigned = pb.CreateAssignedTopic(request=grpc_request, assignments=replicas)
             write = pb.ExecuteRequest(create_assigned_topic=assigned)
         return (await change.execute(write)).create_topic.topic
 
-    return await change.audited(twin, work)
+    return await change.audited(grpc_request, work)
 
 
 def _check_numbers(asked: create.CreatableTopic) -> None:
@@ -178,24 +178,24 @@ async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, 
         topic = topic_by_id(change.image, asked.topic_id)
     else:
         topic = topic_by_name(change.image, asked.name)
-    twin = public.DeleteTopicRequest(topic_id=topic.topic_id)
-    write = pb.ExecuteRequest(delete_topic=twin)
-    await change.audited(twin, partial(change.execute, write))
+    grpc_request = public.DeleteTopicRequest(topic_id=topic.topic_id)
+    write = pb.ExecuteRequest(delete_topic=grpc_request)
+    await change.audited(grpc_request, partial(change.execute, write))
     return topic.name, topic.topic_id
 
 
 async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only: bool) -> None:
-    twin = public.CreatePartitionsRequest(
+    grpc_request = public.CreatePartitionsRequest(
         topic_id=topic_by_name(change.image, asked.name).topic_id,
         partition_count=max(0, asked.count),
         validate_only=validate_only,
     )
-    write = pb.ExecuteRequest(create_partitions=twin)
+    write = pb.ExecuteRequest(create_partitions=grpc_request)
     if asked.assignments:
         replicas = _assignments(assignment.broker_ids for assignment in asked.assignments)
-        assigned = pb.CreateAssignedPartitions(request=twin, assignments=replicas)
+        assigned = pb.CreateAssignedPartitions(request=grpc_request, assignments=replicas)
         write = pb.ExecuteRequest(create_assigned_partitions=assigned)
-    await change.audited(twin, partial(change.execute, write))
+    await change.audited(grpc_request, partial(change.execute, write))
 
 
 def _assignments(chosen: Iterable[Sequence[int]]) -> list[command_pb.ReplicaAssignment]:

@@ -200,12 +200,12 @@ async def delete(
     """Delete groups without members, and their offsets."""
 
     async def answer(group_id: str) -> DeletableGroupResult:
-        twin = pb.DeleteGroupRequest(group_id=group_id)
+        grpc_request = pb.DeleteGroupRequest(group_id=group_id)
         try:
             await groups.call_audited(
                 group_id,
                 lambda core, _: core.groups.delete(group_id),
-                twin,
+                grpc_request,
                 call,
                 allow_empty_id=True,
             )

@@ -42,7 +42,7 @@ class CoordinatorFinder:
         self._dead_nodes = dead_nodes
         self._plane = plane
         # The coordinators whose missing listener has been logged: the node epoch by node id.
-        self._told: dict[int, int] = {}
+        self._warned: dict[int, int] = {}
 
     async def find(self, request: FindCoordinatorRequest, call: Call) -> FindCoordinatorResponse:
         """Serve FindCoordinator. The first request of each key type creates its internal topic."""
@@ -74,7 +74,7 @@ class CoordinatorFinder:
             if error.reason is Reason.UNSUPPORTED:
                 return _rejected(keys, UNSUPPORTED, error.message, call)
             code = ErrorCode.COORDINATOR_NOT_AVAILABLE
-            return [_nobody(key, code, error.message) for key in keys]
+            return [_no_coordinator(key, code, error.message) for key in keys]
         shards = set(map(image.shard_of_group, keys))
         with contextlib.suppress(TimeoutError, ServiceError):
             async with asyncio.timeout(_WAIT_MS / 1000):
@@ -94,7 +94,7 @@ class CoordinatorFinder:
         try:
             _, owner = coordinator_of(image, key)
         except ServiceError as error:
-            return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
+            return _no_coordinator(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
         found = owner.listener(listener)
         if found.kafka_port:
             return Coordinator(
@@ -105,9 +105,9 @@ class CoordinatorFinder:
                 f"the coordinator, node {owner.node_id}, has no listener {listener} in "
                 "kafka.listener"
             )
-            return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
-        if self._told.get(owner.node_id) != owner.epoch:
-            self._told[owner.node_id] = owner.epoch
+            return _no_coordinator(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+        if self._warned.get(owner.node_id) != owner.epoch:
+            self._warned[owner.node_id] = owner.epoch
             _log.warning(
                 "Kafka clients cannot reach a coordinator: it has no Kafka listener",
                 action="set kafka.listener on every coordinator",
@@ -115,7 +115,7 @@ class CoordinatorFinder:
                 target_node_id=owner.node_id,
             )
         why = f"the coordinator, node {owner.node_id}, has no kafka.listener"
-        return _nobody(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+        return _no_coordinator(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
 
 
 def _rejected(keys: Sequence[str], code: ErrorCode, why: str, call: Call) -> list[Coordinator]:
@@ -126,8 +126,8 @@ def _rejected(keys: Sequence[str], code: ErrorCode, why: str, call: Call) -> lis
         client_id=shortened(call.client_id),
         host=call.host,
     )
-    return [_nobody(key, code, why) for key in keys]
+    return [_no_coordinator(key, code, why) for key in keys]
 
 
-def _nobody(key: str, code: ErrorCode, why: str) -> Coordinator:
+def _no_coordinator(key: str, code: ErrorCode, why: str) -> Coordinator:
     return Coordinator(key=key, node_id=-1, port=-1, error_code=code, error_message=why)

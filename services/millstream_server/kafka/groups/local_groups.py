@@ -107,15 +107,16 @@ class LocalGroups:
         self,
         group_id: str,
         handler: Handler[GroupShard, T],
-        twin: Message,
+        grpc_request: Message,
         call: Call,
         *,
         allow_empty_id: bool = False,
     ) -> T:
-        """Like ``call``, but also write the audit line of the equivalent gRPC request, ``twin``."""
+        """Like ``call``, but also write the audit line of the equivalent ``grpc_request``."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
         return await retry_while(
-            lambda: call.audited(twin, self._shard(group_id).call(handler), bytes.hex), _WAIT_S
+            lambda: call.audited(grpc_request, self._shard(group_id).call(handler), bytes.hex),
+            _WAIT_S,
         )
 
     async def summaries(self) -> list[GroupSummary]:

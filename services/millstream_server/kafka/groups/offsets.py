@@ -257,19 +257,21 @@ async def delete(
     groups: LocalGroups, request: offset_delete.OffsetDeleteRequest, call: Call
 ) -> offset_delete.OffsetDeleteResponse:
     """Delete committed offsets, and write a line to the audit log."""
-    twin = pb.DeleteOffsetsRequest(group_id=request.group_id)
+    grpc_request = pb.DeleteOffsetsRequest(group_id=request.group_id)
     for topic in request.topics:
         numbers = {
             partition.partition_index
             for partition in topic.partitions
             if partition.partition_index >= 0
         }
-        twin.partitions.add(topic=topic.name[:_NAME_LENGTH_MAX], partitions=sorted(numbers))
+        grpc_request.partitions.add(topic=topic.name[:_NAME_LENGTH_MAX], partitions=sorted(numbers))
     try:
         await groups.catch_up(
-            (partition.topic, partition.partitions) for partition in twin.partitions
+            (partition.topic, partition.partitions) for partition in grpc_request.partitions
         )
-        outcome = await groups.call_audited(request.group_id, partial(_delete, twin), twin, call)
+        outcome = await groups.call_audited(
+            request.group_id, partial(_delete, grpc_request), grpc_request, call
+        )
     except ServiceError as error:
         return offset_delete.OffsetDeleteResponse(error_code=code_for(error))
     codes = {

@@ -42,7 +42,7 @@ class Fetching:
         if request.session_epoch > 0:
             exchange.answer(fetch.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
         elif self._is_coming(request):
-            exchange.go_on_with(self._begin_later(request, exchange))
+            exchange.continue_with(self._begin_later(request, exchange))
         else:
             self._new_fetch(request, exchange, fetch.FetchResponse()).begin()
 
@@ -96,7 +96,7 @@ class _Fetch(Struct, eq=False):
         self._deadline_s = self._context.loop_time() + wait_ms / 1000
         self._alarm.set(self._deadline_s, self._expire)
         self._exchange.on_abandoned = self._stop_waiting
-        self._exchange.on_hurried = self._hurry
+        self._exchange.on_next_waiting = self._respond_early
 
     def _add(
         self, topic_id: bytes, asked: fetch.FetchPartition, result: fetch.PartitionData
@@ -162,8 +162,8 @@ class _Fetch(Struct, eq=False):
                 self._fail(replica, error)
             self._wake()
 
-    def _hurry(self) -> None:
-        self._exchange.on_hurried = None
+    def _respond_early(self) -> None:
+        self._exchange.on_next_waiting = None
         if self._deadline_s is None:
             return
         now_s = self._context.loop_time()
@@ -210,7 +210,7 @@ class _Fetch(Struct, eq=False):
         if reading.at_once():
             self._respond(reading)
         else:
-            self._exchange.go_on_with(self._read_rest(reading))
+            self._exchange.continue_with(self._read_rest(reading))
 
     async def _read_rest(self, reading: Reading) -> None:
         await reading.on_threads()

@@ -50,7 +50,7 @@ _OF_TRANSACTIONS = {
 # These reasons also close the connection. An application's mistake in one record does not.
 _CLOSING = (Reason.CORRUPT_BATCH, Reason.REQUEST_TOO_LARGE)
 _FIRST_WITH_TOPIC_IDS = 13
-_ROOM_RETRY_S = 0.01
+_CAPACITY_RETRY_S = 0.01
 # Far longer than a batch waits to be checked on a thread.
 _CHECK_MS_MAX = 600_000
 
@@ -116,7 +116,7 @@ class Producing:
             self._budget.take(exchange.request_bytes, 0)
             self._submit(pending, parts)
         else:
-            exchange.go_on_with(self._submit_later(request, pending))
+            exchange.continue_with(self._submit_later(request, pending))
             # With acks=0, a client may close the connection right after sending.
             if not request.acks:
                 exchange.on_abandoned = None
@@ -151,8 +151,8 @@ class Producing:
     async def _submit_later(self, request: produce.ProduceRequest, pending: _Pending) -> None:
         await self._leaders.wait_for_leadership(lambda: self._split(request, pending)[1])
         while not self._budget.has_room(pending.exchange.request_bytes):
-            self._counters.throttle_ms += int(1000 * _ROOM_RETRY_S)
-            await asyncio.sleep(_ROOM_RETRY_S)
+            self._counters.throttle_ms += int(1000 * _CAPACITY_RETRY_S)
+            await asyncio.sleep(_CAPACITY_RETRY_S)
         self._budget.take(pending.exchange.request_bytes, 0)
         self._submit(pending, self._split(request, pending)[0])
 

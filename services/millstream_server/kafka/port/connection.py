@@ -332,7 +332,7 @@ class Connection(asyncio.BufferedProtocol):
             if self._free():
                 self.ask_for_turn()
             else:
-                self._hurry()
+                self._notify_next_waiting()
         begun_bytes = 0 if self._current is None else self._current.request_bytes
         self._growing = not waiting and frames.held_bytes >= SMALL_READ_BYTES
         if self.held_bytes or frames.held_bytes + begun_bytes >= _COUNTED_BYTES_MIN:
@@ -369,9 +369,9 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.pause_reading()
         self._reading = reading
 
-    def _hurry(self) -> None:
-        if self._current is not None and self._current.on_hurried is not None:
-            self._current.on_hurried()
+    def _notify_next_waiting(self) -> None:
+        if self._current is not None and self._current.on_next_waiting is not None:
+            self._current.on_next_waiting()
 
     def _passes(self, session: Session, data: memoryview) -> bool:
         """Return True if a frame is a request that the client may send at this point."""
@@ -525,7 +525,7 @@ class Connection(asyncio.BufferedProtocol):
         elif not self._closing:
             self._closing = True
             if self._exchanges:
-                self._hurry()
+                self._notify_next_waiting()
             else:
                 self._hang_up()
 

@@ -60,13 +60,13 @@ class Exchange(Struct, eq=False):
     # Called if the connection ends before the response.
     on_abandoned: Callable[[], object] | None = None
     # Called if another request is waiting for this request to complete.
-    on_hurried: Callable[[], object] | None = None
+    on_next_waiting: Callable[[], object] | None = None
     # ``Gate.begin``, once the gate has given the caller its access. None without authorization.
     gate: Callable[..., None] | None = None
 
     def answer(self, response: object | None) -> None:
         """Set the response, once. With None, the request gets no response."""
-        self.on_abandoned = self.on_hurried = None
+        self.on_abandoned = self.on_next_waiting = None
         if response is None:
             self.response = []
         else:
@@ -80,7 +80,7 @@ class Exchange(Struct, eq=False):
                 self.response = write(call.version, self.correlation_id, response)
         self.connection.answered()
 
-    def go_on_with(self, work: Coroutine[Any, Any, None]) -> None:
+    def continue_with(self, work: Coroutine[Any, Any, None]) -> None:
         """Continue the request in a task, which is cancelled if the connection closes."""
         task = start_client_task(self.connection.share, work)
         self.on_abandoned = task.cancel
@@ -159,7 +159,7 @@ class _TaskHandler:
         exchange.call.audit = self._route.audit
         self._next = request, exchange
         if self._idle_task is None:
-            exchange.go_on_with(self._serve())
+            exchange.continue_with(self._serve())
         else:
             exchange.on_abandoned = self._idle_task.cancel
 

@@ -59,7 +59,9 @@ class Gate:
                 if not self._authorizer.enforces:
                     access.denial(kind, name, operation)  # only writes the audit log
                 elif not access.permits(kind, name, operation):
-                    exchange.go_on_with(self._screen(route, handler, request, exchange, resources))
+                    exchange.continue_with(
+                        self._screen(route, handler, request, exchange, resources)
+                    )
                     # With acks=0, a client may close the connection right after sending.
                     if route.api is produce.API and not request.acks:
                         exchange.on_abandoned = None

@@ -49,12 +49,12 @@ class RequestMemory:
     def may_grow(self, reader: Reader) -> bool:
         """Return True if the reader may read more of its large request. If not, its
         ``ask_for_turn`` is called when that has changed."""
-        if self._has_room() or reader is self._oldest_that_may_grow():
+        if self._has_capacity() or reader is self._oldest_that_may_grow():
             return True
         self._paused[reader] = None
         return False
 
-    def _has_room(self) -> bool:
+    def _has_capacity(self) -> bool:
         return self._bytes <= self._bytes_max // 8
 
     def _oldest_that_may_grow(self) -> Reader | None:
@@ -64,7 +64,7 @@ class RequestMemory:
 
     def _resume_paused(self) -> None:
         oldest = self._oldest_that_may_grow()
-        for reader in tuple(self._paused) if self._has_room() else (oldest,):
+        for reader in tuple(self._paused) if self._has_capacity() else (oldest,):
             if reader is not None and reader in self._paused:
                 del self._paused[reader]
                 reader.ask_for_turn()

@@ -110,7 +110,7 @@ def _read_on_thread(route: DirectRoute) -> DirectRoute:
                 exchange.gate(route, route.new_handler(), request, exchange)
 
     def begin(data: memoryview, exchange: Exchange) -> None:
-        exchange.go_on_with(read(data, exchange))
+        exchange.continue_with(read(data, exchange))
 
     return DirectRoute(route.api, lambda: begin, route.operation, always(), nothing_to_deny)
 

@@ -110,7 +110,7 @@ class Session:
             error = self._failure("SaslAuthenticate must follow SaslHandshake")
             self._fail(exchange, ErrorCode.ILLEGAL_SASL_STATE, error)
         else:
-            exchange.go_on_with(self._step(self._mechanism, bytes(request.auth_bytes), exchange))
+            exchange.continue_with(self._step(self._mechanism, bytes(request.auth_bytes), exchange))
 
     async def _step(self, mechanism: Mechanism, message: bytes, exchange: Exchange) -> None:
         code = ErrorCode.SASL_AUTHENTICATION_FAILED

@@ -36,11 +36,11 @@ class Call(Struct):
         """The name of the client's listener, which selects the addresses that it receives."""
         return self.caller.listener.name
 
-    async def audited(self, twin: Any, work: Awaitable[_Result], names: Names) -> _Result:
+    async def audited(self, grpc_request: Any, work: Awaitable[_Result], names: Names) -> _Result:
         """Await the work for one part of the request, and write the same audit line as for the
-        equivalent gRPC request ``twin``. The work fails by raising ServiceError."""
+        equivalent gRPC request ``grpc_request``. The work fails by raising ServiceError."""
         assert self.audit is not None
-        with self.audit.audit_line(twin, self.caller, names) as line:
+        with self.audit.audit_line(grpc_request, self.caller, names) as line:
             line.response = result = await work
         return result
 

@@ -47,8 +47,8 @@ class Acls:
         response = describe_acls.DescribeAclsResponse()
         with errors_into(response):
             if (wanted := _filter_of(request)) is not None:
-                twin = pb.ListAclsRequest(filter=records.acl_message(wanted))
-                listed = await self._service.call(SecurityServicer.list_acls, twin, call)
+                grpc_request = pb.ListAclsRequest(filter=records.acl_message(wanted))
+                listed = await self._service.call(SecurityServicer.list_acls, grpc_request, call)
                 response.resources = _by_resource(listed.acls)
         return response
 
@@ -61,14 +61,14 @@ class Acls:
             return create_acls.CreateAclsResponse(results=[disabled] * len(request.creations))
         parts = [(creation, create_acls.AclCreationResult()) for creation in request.creations]
         for chunk in _chunks(parts):
-            twin, accepted = pb.CreateAclsRequest(), []
+            grpc_request, accepted = pb.CreateAclsRequest(), []
             for creation, result in chunk:
                 with errors_into(result):
-                    twin.acls.append(records.acl_message(_acl_of(creation)))
+                    grpc_request.acls.append(records.acl_message(_acl_of(creation)))
                     accepted.append(result)
             if accepted:
                 with errors_into(*accepted):
-                    await self._service.call(SecurityServicer.create_acls, twin, call)
+                    await self._service.call(SecurityServicer.create_acls, grpc_request, call)
             await asyncio.sleep(0)
         return create_acls.CreateAclsResponse(results=[result for _, result in parts])
 
@@ -89,9 +89,13 @@ class Acls:
                     if (wanted := _filter_of(acl_filter)) is not None:
                         accepted.append((wanted, result))
             if accepted:
-                twin = pb.DeleteAclsRequest(filters=[records.acl_message(f) for f, _ in accepted])
+                grpc_request = pb.DeleteAclsRequest(
+                    filters=[records.acl_message(f) for f, _ in accepted]
+                )
                 with errors_into(*(result for _, result in accepted)):
-                    done = await self._service.call(SecurityServicer.delete_acls, twin, call)
+                    done = await self._service.call(
+                        SecurityServicer.delete_acls, grpc_request, call
+                    )
                     await asyncio.to_thread(_report_matches, done.deleted, accepted)
             await asyncio.sleep(0)
         return delete_acls.DeleteAclsResponse(filter_results=[result for _, result in parts])

@@ -31,24 +31,24 @@ async def alter_credentials(
     service: Service, request: alter.AlterUserScramCredentialsRequest, call: Call
 ) -> alter.AlterUserScramCredentialsResponse:
     """Serve AlterUserScramCredentials. The changes of one user succeed or fail together."""
-    twins = {name: pb.AlterUserRequest(name=name) for name in altered_users(request)}
+    grpc_requests = {name: pb.AlterUserRequest(name=name) for name in altered_users(request)}
     change: Any
     for change in request.deletions:
-        twins[change.name].deleted_mechanisms.append(change.mechanism)
+        grpc_requests[change.name].deleted_mechanisms.append(change.mechanism)
     for change in request.upsertions:
-        twins[change.name].salted_passwords.add(
+        grpc_requests[change.name].salted_passwords.add(
             mechanism=change.mechanism,
             iterations=max(change.iterations, 0),
             salt=change.salt,
             salted_password=change.salted_password,
         )
     results = []
-    for name, twin in twins.items():
+    for name, grpc_request in grpc_requests.items():
         results.append(result := alter.AlterUserScramCredentialsResult(user=name))
         with errors_into(result):
-            await service.call(SecurityServicer.alter_user, twin, call)
+            await service.call(SecurityServicer.alter_user, grpc_request, call)
         if result.error_code == ErrorCode.INVALID_REQUEST:
-            result.error_code = _rejection_code(twin)
+            result.error_code = _rejection_code(grpc_request)
     return alter.AlterUserScramCredentialsResponse(results=results)
 
 
@@ -78,11 +78,11 @@ def _described(
     return result
 
 
-def _rejection_code(twin: pb.AlterUserRequest) -> ErrorCode:
+def _rejection_code(grpc_request: pb.AlterUserRequest) -> ErrorCode:
     """Return Kafka's more specific code for a change that the service has found invalid."""
     mechanisms = [
-        *twin.deleted_mechanisms,
-        *(salted_password.mechanism for salted_password in twin.salted_passwords),
+        *grpc_request.deleted_mechanisms,
+        *(salted_password.mechanism for salted_password in grpc_request.salted_passwords),
     ]
     if not scram.HASH_NAMES.keys() >= set(mechanisms):
         return ErrorCode.UNSUPPORTED_SASL_MECHANISM

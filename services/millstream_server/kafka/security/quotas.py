@@ -48,9 +48,9 @@ async def alter_quotas(
         results.append(result := alter.EntryData(entity=entry.entity))
         with errors_into(result):
             check_once(counts[_key_of(entry)], "this entity")
-            twin = _twin_of(entry, request.validate_only)
+            grpc_request = _grpc_request_of(entry, request.validate_only)
             if entry.ops:
-                await service.call(SecurityServicer.alter_quotas, twin, call)
+                await service.call(SecurityServicer.alter_quotas, grpc_request, call)
     return alter.AlterClientQuotasResponse(entries=results)
 
 
@@ -96,15 +96,15 @@ def _key_of(entry: alter.EntryData) -> frozenset[tuple[str, str | None]]:
     return frozenset((component.entity_type, component.entity_name) for component in entry.entity)
 
 
-def _twin_of(entry: alter.EntryData, validate_only: bool) -> pb.AlterQuotasRequest:
+def _grpc_request_of(entry: alter.EntryData, validate_only: bool) -> pb.AlterQuotasRequest:
     _check_types([component.entity_type for component in entry.entity])
-    twin = pb.AlterQuotasRequest(validate_only=validate_only)
+    grpc_request = pb.AlterQuotasRequest(validate_only=validate_only)
     for component in entry.entity:
         if component.entity_name == "":
             raise invalid(f"the name of the {component.entity_type} is empty")
-        setattr(twin.entity, _FIELDS[component.entity_type], component.entity_name or "")
+        setattr(grpc_request.entity, _FIELDS[component.entity_type], component.entity_name or "")
     if len({op.key for op in entry.ops}) < len(entry.ops):
         raise invalid("a quota appears more than once")
-    twin.set.update({op.key: op.value for op in entry.ops if not op.remove})
-    twin.unset.extend(op.key for op in entry.ops if op.remove)
-    return twin
+    grpc_request.set.update({op.key: op.value for op in entry.ops if not op.remove})
+    grpc_request.unset.extend(op.key for op in entry.ops if op.remove)
+    return grpc_request

@@ -25,7 +25,7 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
     """Each request needs the same permission as the equivalent gRPC method."""
     service = Service(security)
     acls = Acls(service, enabled=guard is not None and guard.config.authorization_mode != "off")
-    cluster, twin = always(CLUSTER), SECURITY_SERVICE.rows
+    cluster, grpc_rows = always(CLUSTER), SECURITY_SERVICE.rows
     return [
         Route(
             describe_acls.API,
@@ -45,7 +45,7 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
                 "results",
                 create_acls.AclCreationResult,
             ),
-            audit=twin["CreateAcls"],
+            audit=grpc_rows["CreateAcls"],
         ),
         Route(
             delete_acls.API,
@@ -58,7 +58,7 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
                 "filter_results",
                 delete_acls.DeleteAclsFilterResult,
             ),
-            audit=twin["DeleteAcls"],
+            audit=grpc_rows["DeleteAcls"],
         ),
         Route(
             describe_user_scram_credentials.API,
@@ -73,7 +73,7 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
             Operation.ALTER,
             cluster,
             _deny_every_user,
-            audit=twin["AlterUser"],
+            audit=grpc_rows["AlterUser"],
         ),
         Route(
             describe_client_quotas.API,
@@ -88,7 +88,7 @@ def security_routes(guard: Guard | None, security: SecurityServicer | None) -> l
             Operation.ALTER_CONFIGS,
             cluster,
             _deny_every_entity,
-            audit=twin["AlterQuotas"],
+            audit=grpc_rows["AlterQuotas"],
         ),
     ]
 

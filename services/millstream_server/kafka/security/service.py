@@ -21,7 +21,7 @@ class Service:
     async def call(
         self,
         method: Callable[[SecurityServicer, Any, Caller], Awaitable[_Response]],
-        twin: Any,
+        grpc_request: Any,
         call: Call,
     ) -> _Response:
         """Serve the equivalent gRPC request, and write its audit line if the route has one. Raises
@@ -29,8 +29,8 @@ class Service:
         if self._servicer is None:
             raise ServiceError(Reason.UNSUPPORTED, "this node does not serve SecurityService")
         await asyncio.sleep(0)  # thousands of parts may be rejected without waiting for anything
-        work = method(self._servicer, twin, call.caller)
-        return await (work if call.audit is None else call.audited(twin, work, bytes.hex))
+        work = method(self._servicer, grpc_request, call.caller)
+        return await (work if call.audit is None else call.audited(grpc_request, work, bytes.hex))
 
 
 def invalid(problem: str) -> ServiceError:

@@ -14,14 +14,14 @@ from millstream_server.kafka.port.exchange import Carrier, DirectRoute, Exchange
 from millstream_server.kafka.protocol.route import Route
 
 
-class Overtaking:
+class PipelinedRoutes:
     """The requests of all routes that one instance adapts still run one after another on each
     connection, so an EndTxn never overtakes the AddPartitionsToTxn before it."""
 
     def __init__(self) -> None:
         self._locks: WeakKeyDictionary[Carrier, asyncio.Lock] = WeakKeyDictionary()
 
-    def allowed_for(self, route: Route) -> DirectRoute:
+    def adapt(self, route: Route) -> DirectRoute:
         """Adapt a route with an asynchronous handler."""
         begin = partial(self._begin, route)
         return DirectRoute(
@@ -29,7 +29,7 @@ class Overtaking:
         )
 
     def _begin(self, route: Route, request: Any, exchange: Exchange) -> None:
-        exchange.go_on_with(self._serve(route, request, exchange))
+        exchange.continue_with(self._serve(route, request, exchange))
 
     async def _serve(self, route: Route, request: Any, exchange: Exchange) -> None:
         async with self._locks.setdefault(exchange.connection, asyncio.Lock()):

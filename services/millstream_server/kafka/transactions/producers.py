@@ -61,14 +61,18 @@ class Producers:
             return no_id(ErrorCode.INVALID_REQUEST)
         if request.transactional_id is None:
             return await allocate(self._plane, call)
-        twin = public_pb.InitTransactionsRequest(
+        grpc_request = public_pb.InitTransactionsRequest(
             transactional_id=request.transactional_id,
             timeout_ms=max(request.transaction_timeout_ms, 0),
         )
         try:
             if request.producer_id != NONE:
-                twin.current.CopyFrom(producer_epoch(request.producer_id, request.producer_epoch))
-            response = await self._coordinator.call("InitProducer", twin.transactional_id, twin)
+                grpc_request.current.CopyFrom(
+                    producer_epoch(request.producer_id, request.producer_epoch)
+                )
+            response = await self._coordinator.call(
+                "InitProducer", grpc_request.transactional_id, grpc_request
+            )
         except ServiceError as error:
             if not may_retry(error):  # The response has no field for the reason.
                 _log.warning(
@@ -129,13 +133,13 @@ class Producers:
     async def end(self, request: EndTxnRequest, call: Call) -> EndTxnResponse:
         """Serve EndTxn. The response follows the durable decision, and precedes the markers."""
         try:
-            twin = public_pb.EndTransactionRequest(
+            grpc_request = public_pb.EndTransactionRequest(
                 transactional_id=request.transactional_id,
                 producer=producer_epoch(request.producer_id, request.producer_epoch),
                 commit=request.committed,
             )
-            end = pb.EndRequest(request=twin, keep_epoch=True)
-            await self._coordinator.call("End", twin.transactional_id, end)
+            end = pb.EndRequest(request=grpc_request, keep_epoch=True)
+            await self._coordinator.call("End", grpc_request.transactional_id, end)
         except ServiceError as error:
             return EndTxnResponse(error_code=_code(error, call))
         return EndTxnResponse()

@@ -23,7 +23,7 @@ from millstream_server.kafka.transactions import denials
 from millstream_server.kafka.transactions.descriptions import Descriptions
 from millstream_server.kafka.transactions.forced_aborts import ForcedAborts
 from millstream_server.kafka.transactions.local_coordinator import LocalCoordinator
-from millstream_server.kafka.transactions.pipelining import Overtaking
+from millstream_server.kafka.transactions.pipelining import PipelinedRoutes
 from millstream_server.kafka.transactions.producers import Producers
 from millstream_server.runtime.rpc.access import (
     ANY_TRANSACTIONAL_ID,
@@ -102,7 +102,7 @@ def transaction_routes(
             denials.markers,
         ),
     ]
-    return [*map(Overtaking().allowed_for, of_producers), *map(by_tasks, of_operators)]
+    return [*map(PipelinedRoutes().adapt, of_producers), *map(by_tasks, of_operators)]
 
 
 def _initialized(request: init_producer_id.InitProducerIdRequest) -> list[Resource]:

@@ -38,7 +38,7 @@ _DESCRIBE_HINTS: Mapping[ResourceType, str] = {
 _DECISIONS_MAX = 20_000
 _NAME_LENGTH_MAX = 255
 
-_Question = tuple[ResourceType, str | bytes, Operation | None]
+_AccessCheck = tuple[ResourceType, str | bytes, Operation | None]
 
 
 class Authorizer:
@@ -94,10 +94,10 @@ class CallAccess(Access):
         self._principal = principal_text(caller.principal)
         self._host = caller.host
         # The decisions, and the ACLs that they are based on.
-        self._decisions: dict[_Question, bool] = {}
+        self._decisions: dict[_AccessCheck, bool] = {}
         self._index = authorizer.index
         # The first permission that was lost since it was used.
-        self._lost: _Question | None = None
+        self._lost: _AccessCheck | None = None
         # True if a decision has changed, or may have changed because it was not remembered.
         self._changed = False
         self._forgot = False
@@ -115,14 +115,14 @@ class CallAccess(Access):
             self._review()
         if name is None or self._decisions.get((kind, name, operation)):
             return None
-        question = kind, name, operation
-        allowed = self._decide(question)
+        access_check = kind, name, operation
+        allowed = self._decide(access_check)
         if allowed is False:
-            self._report(question)
+            self._report(access_check)
         if allowed or not self.enforced:
             return None
         if allowed is not None:
-            return self._error(question)
+            return self._error(access_check)
         if isinstance(name, bytes):
             return ServiceError(Reason.UNKNOWN_TOPIC, f"no topic has the id {name.hex()}")
         return ServiceError(
@@ -133,13 +133,13 @@ class CallAccess(Access):
         self, kind: ResourceType, name: str | bytes, operation: Operation | None = None
     ) -> bool:
         """See ``Access``."""
-        question = kind, name, operation
-        allowed = self._decide(question)
+        access_check = kind, name, operation
+        allowed = self._decide(access_check)
         if self.enforced:
             return bool(allowed)
         # Operators need to know which searches will lose topics, but not about each listing.
         if allowed is False and (operation or self._operation) is not Operation.DESCRIBE:
-            self._report(question)
+            self._report(access_check)
         return True
 
     async def check(self, resources: Sequence[Resource]) -> None:
@@ -176,28 +176,28 @@ class CallAccess(Access):
         """In audit mode, log again what an open call would be denied."""
         if self._index is not self._authorizer.index:
             self._review()
-        for question, allowed in self._decisions.items():
-            if not allowed and (question[2] or self._operation) is not Operation.DESCRIBE:
-                self._report(question)
+        for access_check, allowed in self._decisions.items():
+            if not allowed and (access_check[2] or self._operation) is not Operation.DESCRIBE:
+                self._report(access_check)
 
     def _is_allowed(self, resource: Resource) -> bool:
         kind, name, operation = resource
         return name is None or bool(self._decide((kind, name, operation)))
 
-    def _decide(self, question: _Question) -> bool | None:
+    def _decide(self, access_check: _AccessCheck) -> bool | None:
         """Return whether the ACLs allow an operation, or None if the image does not show that."""
         if self._index is not self._authorizer.index:
             self._review()
-        allowed = self._decisions.get(question)
-        if allowed is None and (allowed := self._evaluate(question)) is not None:
-            if len(self._decisions) < _DECISIONS_MAX and len(question[1]) <= _NAME_LENGTH_MAX:
-                self._decisions[question] = allowed
+        allowed = self._decisions.get(access_check)
+        if allowed is None and (allowed := self._evaluate(access_check)) is not None:
+            if len(self._decisions) < _DECISIONS_MAX and len(access_check[1]) <= _NAME_LENGTH_MAX:
+                self._decisions[access_check] = allowed
             else:
                 self._forgot = True
         return allowed
 
-    def _evaluate(self, question: _Question) -> bool | None:
-        kind, name, operation = question
+    def _evaluate(self, access_check: _AccessCheck) -> bool | None:
+        kind, name, operation = access_check
         image = self._authorizer.plane.image
         if not image.version:
             return None
@@ -213,12 +213,12 @@ class CallAccess(Access):
     def _review(self) -> None:
         self._index = self._authorizer.index
         self._changed |= self._forgot
-        for question, before in self._decisions.items():
-            allowed = self._evaluate(question)
+        for access_check, before in self._decisions.items():
+            allowed = self._evaluate(access_check)
             if allowed is not None and allowed != before:
-                self._decisions[question], self._changed = allowed, True
+                self._decisions[access_check], self._changed = allowed, True
                 if before:
-                    self._lost = self._lost or question
+                    self._lost = self._lost or access_check
 
     def _name_of(self, name: str | bytes) -> str:
         if isinstance(name, str):
@@ -226,8 +226,8 @@ class CallAccess(Access):
         topic = self._authorizer.plane.image.topics.get(name)
         return name.hex() if topic is None else topic.name
 
-    def _report(self, question: _Question) -> None:
-        kind, name, operation = question
+    def _report(self, access_check: _AccessCheck) -> None:
+        kind, name, operation = access_check
         self._authorizer.audit.denied(
             self._caller,
             self._action,
@@ -236,8 +236,8 @@ class CallAccess(Access):
             enforced=self.enforced,
         )
 
-    def _error(self, question: _Question) -> ServiceError:
-        kind, name, operation = question
+    def _error(self, access_check: _AccessCheck) -> ServiceError:
+        kind, name, operation = access_check
         if isinstance(name, bytes) and not self._evaluate((kind, name, Operation.DESCRIBE)):
             shown, resource = name.hex(), f"the topic with id {name.hex()}"
         else:

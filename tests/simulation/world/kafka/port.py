@@ -94,8 +94,8 @@ class SimCarrier:
     def _begin_waiting(self) -> None:
         while self._waiting and not self._closing:
             if self._current is not None:
-                if self._current.on_hurried is not None:
-                    self._current.on_hurried()
+                if self._current.on_next_waiting is not None:
+                    self._current.on_next_waiting()
                 return
             self._begin(self._waiting.popleft())
 

@@ -18,7 +18,7 @@ from millstream._client.token_callback import SharedCallback
 from millstream.logging import MillstreamHandler
 from millstream.logging.delivery import Delivery
 from millstream.logging.line import Line
-from millstream.logging.problem_reporter import Trouble
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.transport.header_fields import encode_secret
 
 SECRET = "mst_0123_hunter2"
@@ -223,7 +223,7 @@ def test_the_handler_calls_the_callback_once_during_an_outage(monkeypatch):
             "bootstrap_servers": f"127.0.0.1:{closed.getsockname()[1]}",
             "token_callback": lambda: calls.append(1) or "a",
         }
-        delivery = Delivery("logs", options, Trouble())
+        delivery = Delivery("logs", options, ProblemReporter())
         delivery.begin([Line(b"line", b"", 0)])
         for _ in range(3):
             assert not delivery.advance()

@@ -8,7 +8,7 @@ import pytest
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
-from millstream.logging.problem_reporter import Trouble
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.spool import Spool
 
 LOGS = Destination("logs", ("127.0.0.1:9092",))
@@ -34,8 +34,8 @@ def _lines(*numbers):
     return [Line(b"%0100d" % number, b"host", 1 + number) for number in numbers]
 
 
-def _open(path, destination=LOGS, bytes_max=1_000_000, trouble=None):
-    spool = Spool(path, destination, bytes_max, trouble or Trouble())
+def _open(path, destination=LOGS, bytes_max=1_000_000, problems=None):
+    spool = Spool(path, destination, bytes_max, problems or ProblemReporter())
     spool.scan()
     return spool
 
@@ -46,8 +46,8 @@ def _leave(path, lines, destination=LOGS):
     assert spool.close()
 
 
-def _drain(path, destination=LOGS, trouble=None):
-    spool = _open(path, destination, trouble=trouble)
+def _drain(path, destination=LOGS, problems=None):
+    spool = _open(path, destination, problems=problems)
     found = []
     while lines := spool.read():
         found += lines
@@ -130,9 +130,9 @@ def test_lines_go_only_to_their_own_topic_and_cluster(tmp_path):
 def test_old_lines_for_another_destination_are_reported(tmp_path, capsys):
     _leave(tmp_path, _lines(1), Destination("audit", ("b:9092",)))
     os.utime(next(tmp_path.glob("*/*.spool")), (0, 0))
-    trouble = Trouble()
-    assert _drain(tmp_path, trouble=trouble) == []
-    trouble.report()
+    problems = ProblemReporter()
+    assert _drain(tmp_path, problems=problems) == []
+    problems.report()
     assert "kept until a handler for topic 'audit' at b:9092" in capsys.readouterr().err
 
 
@@ -151,9 +151,9 @@ def test_corruption_costs_only_the_affected_line_and_is_reported(tmp_path, capsy
     _leave(tmp_path, _lines(1, 2, 3))
     file = next(tmp_path.glob("*/*.spool"))
     file.write_bytes(file.read_bytes().replace(b"0002", b"0009") + tail)
-    trouble = Trouble()
-    assert _drain(tmp_path, trouble=trouble) == _lines(1, 3)
-    trouble.report()
+    problems = ProblemReporter()
+    assert _drain(tmp_path, problems=problems) == _lines(1, 3)
+    problems.report()
     assert "skipped corrupt" in capsys.readouterr().err
 
 
@@ -180,12 +180,12 @@ def test_lines_of_exited_processes_count_towards_the_limit(tmp_path):
 
 def test_lines_wait_in_memory_if_the_spool_cannot_be_written(tmp_path, capsys):
     (tmp_path / "file").touch()
-    trouble = Trouble()
-    queue = LineQueue(1_000, _open(tmp_path / "file/spool", trouble=trouble))
+    problems = ProblemReporter()
+    queue = LineQueue(1_000, _open(tmp_path / "file/spool", problems=problems))
     for line in _lines(1, 2):
         queue.put(line)
     assert _take_all(queue) == _lines(1, 2)
-    trouble.report()
+    problems.report()
     assert capsys.readouterr().err.count("cannot use the spool") == 1
 
 

@@ -5,7 +5,12 @@ import pytest
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.commands.apply import Applied
-from millstream_metadata.decisions.elections import ELECTIONS_MAX, balancing, relieving, unbalanced
+from millstream_metadata.decisions.elections import (
+    ELECTIONS_MAX,
+    balancing,
+    full_disk_elections,
+    unbalanced,
+)
 from millstream_metadata.delta import CLEAN, PREFERRED, RECOVERED, UNCLEAN, LossyElection
 from millstream_metadata.image import Image, PartitionState
 from millstream_protocol.errors import ServiceError
@@ -264,13 +269,13 @@ def test_an_election_decided_on_an_old_image_is_refused() -> None:
 def test_leaders_on_disks_that_refuse_appends_are_replaced_by_in_sync_replicas() -> None:
     image = cluster((1, 2, 3), (1, 3, 2), (1, 2), (2, 1, 3))
     image = in_sync(image, 2, 1)
-    assert relieving(image, ()) == ()
-    commands = relieving(image, {1: 5, 2: 6})
+    assert full_disk_elections(image, ()) == ()
+    commands = full_disk_elections(image, {1: 5, 2: 6})
     found = [(one.elect_leader.partition, one.elect_leader.leader_id) for one in commands]
     assert found == [(0, 3), (1, 3), (3, 3)]
     assert not any(one.elect_leader.unclean for one in commands)
     after = images.after(image, *commands)
-    assert relieving(after, {1: 5, 2: 6}) == ()
+    assert full_disk_elections(after, {1: 5, 2: 6}) == ()
     # The only in-sync replica stays leader, because it can still be read from.
     assert partition(after, 2).leader_id == 1
 
@@ -282,4 +287,4 @@ def test_no_leadership_returns_to_a_disk_that_refuses_appends() -> None:
 
 
 def test_all_disks_full_moves_nothing() -> None:
-    assert relieving(cluster((1, 2, 3)), {1: 1, 2: 2, 3: 3}) == ()
+    assert full_disk_elections(cluster((1, 2, 3)), {1: 1, 2: 2, 3: 3}) == ()

@@ -3,7 +3,7 @@ node sessions, clean elections, eligible replicas and unclean restarts)."""
 
 import pytest
 
-from millstream_metadata.decisions.nodes import CUT_LOGS_MAX, decide_registration
+from millstream_metadata.decisions.nodes import TRUNCATED_LOGS_MAX, decide_registration
 from millstream_metadata.image import Image
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -134,7 +134,7 @@ def test_only_replicas_whose_logs_recovery_cut_lose_their_place() -> None:
 
 def test_with_too_many_cut_logs_a_node_loses_every_place() -> None:
     image = images.after(images.image_with(1, 2, 3), images.add_topic(1, (1, 2), (1, 2), min_isr=2))
-    image = cut(fenced(image, 2, 1), 1, 0, named=CUT_LOGS_MAX)
+    image = cut(fenced(image, 2, 1), 1, 0, named=TRUNCATED_LOGS_MAX)
     assert [partition(image, one).elr for one in range(2)] == [(2,), (2,)]
 
 

@@ -203,11 +203,11 @@ async def test_state_machine_that_raises_stops_the_process(single):
             raise ValueError("cannot apply")
 
     def fail_stop(reason: str):
-        def tell() -> None:
+        def notify() -> None:
             if not stopped.done():
                 stopped.set_result(reason)
 
-        loop.call_soon_threadsafe(tell)
+        loop.call_soon_threadsafe(notify)
         raise SystemExit(70)  # stops the thread, in place of a process exit
 
     await single.leader()

@@ -46,12 +46,12 @@ async def test_a_leader_that_leaves_votes_when_its_vote_is_needed():
     voters = Voters(3)
     voters.run(2_000)
     leader = voters.leader()
-    heir, gone = [node for node in voters.ids if node != leader]
+    successor, gone = [node for node in voters.ids if node != leader]
     voters.cut_off = {gone}
     voters.inboxes[leader].append(PeerDisconnected(gone))
     leave(voters, leader)
     voters.run(HAND_OVER_MS)
-    assert voters.drivers[heir].status().is_leader
+    assert voters.drivers[successor].status().is_leader
 
 
 async def test_a_lost_resignation_costs_one_election_time_out():

@@ -4,7 +4,7 @@ import pytest
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
 from millstream_raft.storage.journal_format import JournalMark
-from millstream_raft.storage.vote import Promises, VoteFile, encode_vote
+from millstream_raft.storage.vote import VoteFile, VoteState, encode_vote
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_cluster import NodeStopped, stop_node
 
@@ -14,7 +14,7 @@ MARK = JournalMark(first_index=3, whole_bytes=100, synced_bytes=250)
 
 def fresh() -> CrashFiles:
     files = CrashFiles()
-    files.change(PATH, encode_vote(Promises()))
+    files.change(PATH, encode_vote(VoteState()))
     return files
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from millstream_raft.joining.disk_recovery import RecoveryPoint
 from millstream_raft.storage.directory import PeerLog, read_identity
-from millstream_raft.storage.vote import Promises, VoteFile
+from millstream_raft.storage.vote import VoteFile, VoteState
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
@@ -70,10 +70,10 @@ def one_of_three(folder: Path) -> NodeConfig:
     return load_config(None, {}, keys).config
 
 
-def promises(folder: Path) -> Promises:
+def vote_state(folder: Path) -> VoteState:
     path = DataFolder(str(folder), SystemFiles()).metadata_path
     votes = VoteFile(path, SystemFiles(), stop_node)
-    return Promises(votes.term, votes.voted_for, votes.non_voting_until, None, votes.unseen)
+    return VoteState(votes.term, votes.voted_for, votes.non_voting_until, None, votes.unseen)
 
 
 async def test_if_a_peer_has_a_log_only_a_node_that_may_join_gets_a_folder(tmp_path: Path) -> None:
@@ -82,12 +82,12 @@ async def test_if_a_peer_has_a_log_only_a_node_that_may_join_gets_a_folder(tmp_p
         await format_it(settings, PeerLog(2, "c", 40))
     assert DataFolder(str(tmp_path), SystemFiles()).read_identity() is None
     await format_it(settings, PeerLog(2, "c", 40), admission=anybody_joins)
-    assert promises(tmp_path) == Promises(4, 2, non_voting_until=40, unseen=frozenset((2, 3)))
+    assert vote_state(tmp_path) == VoteState(4, 2, non_voting_until=40, unseen=frozenset((2, 3)))
 
 
 async def test_if_no_peer_has_a_log_a_node_votes_immediately(tmp_path: Path) -> None:
     await format_it(one_of_three(tmp_path), PeerLog(2, "c", 1))
-    assert promises(tmp_path) == Promises(unseen=frozenset((2, 3)))
+    assert vote_state(tmp_path) == VoteState(unseen=frozenset((2, 3)))
 
 
 async def test_a_quorum_needs_a_cluster_id(tmp_path: Path) -> None:

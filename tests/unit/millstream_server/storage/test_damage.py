@@ -183,7 +183,7 @@ def test_cut_on_request_the_log_keeps_the_records_before_the_damage(
     damage_segment(appender, base, damage)
     appender = Appender(appender.files, CONFIG)
     appender.log.fail(LogDamagedError("found", offset=0, path=""))
-    appender.directory.cut_damaged_log(TOPIC_ID, 0)
+    appender.directory.truncate_corrupt_log(TOPIC_ID, 0)
     end = appender.log.end_offset
     assert base <= end < RECORDS
     assert appender.read_all() == expected[:end]
@@ -202,7 +202,7 @@ def test_cut_on_request_a_log_without_its_first_segment_begins_with_the_next() -
     appender.files.remove(path_of(appender, 0))
     appender = Appender(appender.files, CONFIG)
     assert isinstance(appender.log.failure, LogDamagedError)
-    appender.directory.cut_damaged_log(TOPIC_ID, 0)
+    appender.directory.truncate_corrupt_log(TOPIC_ID, 0)
     assert appender.log.start_offset == second
     assert appender.read_all() == expected[second:]
 
@@ -213,7 +213,7 @@ def test_cut_on_request_deleted_records_do_not_come_back() -> None:
     appender.log.delete_before(second + 3)
     damage_segment(appender, second, flip_in_the_first_batch)
     appender = Appender(appender.files, CONFIG)
-    appender.directory.cut_damaged_log(TOPIC_ID, 0)
+    appender.directory.truncate_corrupt_log(TOPIC_ID, 0)
     assert appender.log.start_offset == appender.log.end_offset == second + 3
     appender.append(epoch=2)
     assert appender.acknowledged == [(second + 3, second + 4)]
@@ -224,13 +224,13 @@ def test_a_kill_while_a_log_is_cut_on_request_leaves_it_damaged_or_cut() -> None
     expected = appender.read_all()
     base = bases(appender)[1]
     damage_segment(appender, base, flip_in_the_middle)
-    Appender(files := appender.files.copy(), CONFIG).directory.cut_damaged_log(TOPIC_ID, 0)
+    Appender(files := appender.files.copy(), CONFIG).directory.truncate_corrupt_log(TOPIC_ID, 0)
     for kept in range(len(files.operations)):
         files = appender.files.copy()
         cutting = Appender(files, CONFIG)
         stop_after(files, kept)
         with contextlib.suppress(KeyboardInterrupt):
-            cutting.directory.cut_damaged_log(TOPIC_ID, 0)
+            cutting.directory.truncate_corrupt_log(TOPIC_ID, 0)
         files.before = None
         again = Appender(files, CONFIG)
         if again.log.failure is None:

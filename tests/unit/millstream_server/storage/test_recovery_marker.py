@@ -151,7 +151,7 @@ def test_a_mark_is_removed_with_its_log_or_when_an_operator_cuts_the_log() -> No
 
     appender = damaged()
     appender.directory.mark_damaged_log(*KEY)
-    appender.directory.cut_damaged_log(*KEY)
+    appender.directory.truncate_corrupt_log(*KEY)
     appender.files.power_loss()
     again = Appender(appender.files)
     assert (again.log.failure, again.log.end_offset) == (None, 0)

@@ -52,7 +52,7 @@ def test_a_cut_at_every_byte_leaves_the_whole_batches_before_it() -> None:
         assert again.log.failure is None
         assert again.read_all() == expected[:complete]
         assert again.log.end_offset == 2 * complete
-        assert again.directory.recovery.cut_bytes == size - ([0, *ends][complete])
+        assert again.directory.recovery.truncated_bytes == size - ([0, *ends][complete])
         # Such a replica cannot prove that it has all records (invariant 7, unclean restarts).
         was_cut = size not in (0, *ends)
         assert again.directory.cut_logs == ([again.log.key] if was_cut else [])
@@ -83,7 +83,7 @@ def test_zeros_after_the_last_batch_are_cut() -> None:
     appender.files.damage(path, appender.files.content(path) + bytes(5000))
     again = reopened(appender.files)
     assert again.read_all() == expected
-    assert again.directory.recovery.cut_bytes == 5000
+    assert again.directory.recovery.truncated_bytes == 5000
 
 
 def test_segments_after_a_torn_one_are_removed() -> None:

@@ -155,7 +155,7 @@ class ClassicMembership:
         Raises ServiceError REBALANCE_IN_PROGRESS, INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL,
         THROTTLED or REQUEST_TOO_LARGE.
         """
-        group = self._heard_from(sender, now)
+        group = self._renew_session(sender, now)
         classic = classic_of(group)
         if classic.phase is ClassicPhase.JOINING:
             raise rebalance_in_progress()
@@ -176,7 +176,7 @@ class ClassicMembership:
 
     def heartbeat(self, sender: Sender, now: Moment) -> Result[bool]:
         """Renew a session. The reply is True if the member has to join again."""
-        phase = classic_of(self._heard_from(sender, now)).phase
+        phase = classic_of(self._renew_session(sender, now)).phase
         return Result(phase is ClassicPhase.JOINING, scope=sender.group_id)
 
     def leave(
@@ -202,7 +202,7 @@ class ClassicMembership:
     def check_commit(self, sender: Sender, now: Moment) -> None:
         """Check that a member may commit. Raises ServiceError REBALANCE_IN_PROGRESS from the start
         of a generation until the leader has sent its assignments."""
-        if classic_of(self._heard_from(sender, now)).phase is ClassicPhase.SYNCING:
+        if classic_of(self._renew_session(sender, now)).phase is ClassicPhase.SYNCING:
             raise rebalance_in_progress()
 
     def check_generation(self, sender: Sender) -> Group:
@@ -218,7 +218,7 @@ class ClassicMembership:
             )
         return group
 
-    def _heard_from(self, sender: Sender, now: Moment) -> Group:
+    def _renew_session(self, sender: Sender, now: Moment) -> Group:
         group = self.check_generation(sender)
         self._rebalancer.renew(group, sender.member_id, now)
         return group

@@ -328,9 +328,9 @@ def rebalance_in_progress() -> ServiceError:
 def joined(group: Group, member_id: str) -> Joined:
     """Return a member's join response for the current generation."""
     classic = classic_of(group)
-    told = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
+    listed = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
     members = [
-        (key, member.metadata.instance_id, member.offer(group.assignor)) for key, member in told
+        (key, member.metadata.instance_id, member.offer(group.assignor)) for key, member in listed
     ]
     return Joined(
         member_id,

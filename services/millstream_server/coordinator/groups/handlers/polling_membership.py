@@ -42,7 +42,7 @@ _REQUEST = -1
 # second.
 _INTERVAL_MS_PER_MEMBER = 5
 # A member that is waiting for a change polls more often by this factor.
-_HURRY = 5
+_WAITING_SPEEDUP = 5
 # A group of up to this size gets a new assignment at each join, without waiting for other members.
 # librdkafka does not leave the group if it is closed before it receives its join response, and its
 # partitions would then be idle for a session timeout.
@@ -244,4 +244,4 @@ class PollingMembership:
             group.members[member_id].session_timeout_ms // 3,
         )
         waits = member_id in group.unreconciled or group.state is GroupState.ASSIGNING
-        return max(1, interval_ms // _HURRY if waits else interval_ms)
+        return max(1, interval_ms // _WAITING_SPEEDUP if waits else interval_ms)

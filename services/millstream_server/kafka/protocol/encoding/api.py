@@ -8,9 +8,9 @@ from msgspec import Struct
 
 from millstream_server.kafka.protocol.encoding.wire import (
     ELEMENTS_MAX,
+    Budget,
     MalformedRequestError,
     Pieces,
-    Room,
     size_error,
     skip_tagged_fields,
 )
@@ -38,7 +38,7 @@ class Api(Struct, Generic[Request, Response], frozen=True):
     key: int
     name: str
     first_flexible_version: int
-    readers: Mapping[int, Callable[[memoryview, int, Room], tuple[Request, int]]]
+    readers: Mapping[int, Callable[[memoryview, int, Budget], tuple[Request, int]]]
     writers: Mapping[int, Callable[[Pieces, Response], None]]
     # The most elements that all arrays of a request may have together.
     elements_max: int = ELEMENTS_MAX
@@ -46,7 +46,7 @@ class Api(Struct, Generic[Request, Response], frozen=True):
     def read_request(self, data: memoryview) -> tuple[str, Request]:
         """Decode the bytes after a request's size field, and return the client id and the request.
         The version must be in ``readers``. Raises MalformedRequestError."""
-        room = [self.elements_max, self.elements_max]
+        budget = [self.elements_max, self.elements_max]
         version = None
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
@@ -56,8 +56,8 @@ class Api(Struct, Generic[Request, Response], frozen=True):
             elif size < -1:
                 raise size_error(size)
             if version >= self.first_flexible_version:
-                at = skip_tagged_fields(data, at, room) if data[at] else at + 1
-            request, at = self.readers[version](data, at, room)
+                at = skip_tagged_fields(data, at, budget) if data[at] else at + 1
+            request, at = self.readers[version](data, at, budget)
             if at <= len(data):  # Ignore trailing bytes, as Kafka does. librdkafka sends some.
                 return client_id, request
             reason = "it is truncated"

@@ -13,7 +13,7 @@ from struct import Struct
 Pieces = list[bytes | memoryview]
 # The remaining and the total limit on a request's array elements and tagged fields. It is a list
 # because all readers of the request decrease the first number.
-Room = list[int]
+Budget = list[int]
 
 # An element may take one byte to send, but takes microseconds to decode and to serve. This limit
 # applies to each array and, for most requests, also to all arrays together.
@@ -49,11 +49,11 @@ def read_long_length(data: memoryview, at: int) -> tuple[int, int]:
     return number - 1, at
 
 
-def count_error(count: int, room: Room) -> MalformedRequestError:
+def count_error(count: int, budget: Budget) -> MalformedRequestError:
     """Return the error for an array whose number of elements is negative or exceeds a limit."""
     if count < 0:
         return MalformedRequestError(f"an array has {count} elements")
-    limit = ELEMENTS_MAX if count > ELEMENTS_MAX else room[1]
+    limit = ELEMENTS_MAX if count > ELEMENTS_MAX else budget[1]
     return MalformedRequestError(f"it has more than {limit} elements")
 
 
@@ -62,12 +62,12 @@ def size_error(size: int) -> MalformedRequestError:
     return MalformedRequestError(f"a {'field' if size < 0 else 'string'} has {size} bytes")
 
 
-def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
+def skip_tagged_fields(data: memoryview, at: int, budget: Budget) -> int:
     """Skip tagged fields. So far, requests use them only for Kafka's own followers."""
     count, at = read_varint(data, at)
-    room[0] -= count
-    if room[0] < 0 or count > ELEMENTS_MAX:
-        raise count_error(count, room)
+    budget[0] -= count
+    if budget[0] < 0 or count > ELEMENTS_MAX:
+        raise count_error(count, budget)
     for _ in range(count):
         _, at = read_varint(data, at)
         size, at = read_varint(data, at)

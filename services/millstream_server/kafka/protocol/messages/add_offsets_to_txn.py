@@ -23,7 +23,7 @@ class AddOffsetsToTxnResponse(Structure):
 
 
 def _read_add_offsets_to_txn_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddOffsetsToTxnRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -41,7 +41,7 @@ def _read_add_offsets_to_txn_request_v0(
 
 
 def _read_add_offsets_to_txn_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddOffsetsToTxnRequest, int]:
     size = data[at] - 1
     at += 1
@@ -59,7 +59,7 @@ def _read_add_offsets_to_txn_request_v3(
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     group_id = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AddOffsetsToTxnRequest(transactional_id, producer_id, producer_epoch, group_id), at
 
 

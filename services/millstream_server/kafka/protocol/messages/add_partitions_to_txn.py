@@ -40,7 +40,7 @@ class AddPartitionsToTxnResponse(Structure):
 
 
 def _read_add_partitions_to_txn_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddPartitionsToTxnTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -49,16 +49,16 @@ def _read_add_partitions_to_txn_topic_v0(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return AddPartitionsToTxnTopic(name, partitions), at
 
 
 def _read_add_partitions_to_txn_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddPartitionsToTxnRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -69,12 +69,12 @@ def _read_add_partitions_to_txn_request_v0(
     at += 10
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     v3_and_below_topics = []
     for _ in range(size):
-        one_of_v3_and_below_topics, at = _read_add_partitions_to_txn_topic_v0(data, at, room)
+        one_of_v3_and_below_topics, at = _read_add_partitions_to_txn_topic_v0(data, at, budget)
         v3_and_below_topics.append(one_of_v3_and_below_topics)
     return AddPartitionsToTxnRequest(
         v3_and_below_transactional_id,
@@ -85,7 +85,7 @@ def _read_add_partitions_to_txn_request_v0(
 
 
 def _read_add_partitions_to_txn_topic_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddPartitionsToTxnTopic, int]:
     size = data[at] - 1
     at += 1
@@ -98,17 +98,17 @@ def _read_add_partitions_to_txn_topic_v3(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AddPartitionsToTxnTopic(name, partitions), at
 
 
 def _read_add_partitions_to_txn_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AddPartitionsToTxnRequest, int]:
     size = data[at] - 1
     at += 1
@@ -123,14 +123,14 @@ def _read_add_partitions_to_txn_request_v3(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     v3_and_below_topics = []
     for _ in range(size):
-        one_of_v3_and_below_topics, at = _read_add_partitions_to_txn_topic_v3(data, at, room)
+        one_of_v3_and_below_topics, at = _read_add_partitions_to_txn_topic_v3(data, at, budget)
         v3_and_below_topics.append(one_of_v3_and_below_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AddPartitionsToTxnRequest(
         v3_and_below_transactional_id,
         v3_and_below_producer_id,

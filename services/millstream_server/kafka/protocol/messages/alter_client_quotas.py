@@ -41,7 +41,7 @@ class AlterClientQuotasResponse(Structure):
     entries: Sequence[EntryData] = ()
 
 
-def _read_entity_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[EntityData, int]:
+def _read_entity_data_v0(data: memoryview, at: int, budget: wire.Budget) -> tuple[EntityData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size < 0 or size > wire.STRING_BYTES_MAX:
@@ -58,7 +58,7 @@ def _read_entity_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[En
     return EntityData(entity_type, entity_name), at
 
 
-def _read_op_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[OpData, int]:
+def _read_op_data_v0(data: memoryview, at: int, budget: wire.Budget) -> tuple[OpData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size < 0 or size > wire.STRING_BYTES_MAX:
@@ -69,46 +69,46 @@ def _read_op_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[OpData
     return OpData(key, value, remove), at
 
 
-def _read_entry_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[EntryData, int]:
+def _read_entry_data_v0(data: memoryview, at: int, budget: wire.Budget) -> tuple[EntryData, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     entity = []
     for _ in range(size):
-        one_of_entity, at = _read_entity_data_v0(data, at, room)
+        one_of_entity, at = _read_entity_data_v0(data, at, budget)
         entity.append(one_of_entity)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     ops = []
     for _ in range(size):
-        one_of_ops, at = _read_op_data_v0(data, at, room)
+        one_of_ops, at = _read_op_data_v0(data, at, budget)
         ops.append(one_of_ops)
     return EntryData(entity, ops, 0, None), at
 
 
 def _read_alter_client_quotas_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterClientQuotasRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     entries = []
     for _ in range(size):
-        one_of_entries, at = _read_entry_data_v0(data, at, room)
+        one_of_entries, at = _read_entry_data_v0(data, at, budget)
         entries.append(one_of_entries)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
     return AlterClientQuotasRequest(entries, validate_only), at
 
 
-def _read_entity_data_v1(data: memoryview, at: int, room: wire.Room) -> tuple[EntityData, int]:
+def _read_entity_data_v1(data: memoryview, at: int, budget: wire.Budget) -> tuple[EntityData, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -126,11 +126,11 @@ def _read_entity_data_v1(data: memoryview, at: int, room: wire.Room) -> tuple[En
         entity_name = str(data[at : (at := at + size)], "utf-8")
     else:
         entity_name = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return EntityData(entity_type, entity_name), at
 
 
-def _read_op_data_v1(data: memoryview, at: int, room: wire.Room) -> tuple[OpData, int]:
+def _read_op_data_v1(data: memoryview, at: int, budget: wire.Budget) -> tuple[OpData, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -140,54 +140,54 @@ def _read_op_data_v1(data: memoryview, at: int, room: wire.Room) -> tuple[OpData
     key = str(data[at : (at := at + size)], "utf-8")
     [value, remove] = _LAYOUT_0.unpack_from(data, at)
     at += 9
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OpData(key, value, remove), at
 
 
-def _read_entry_data_v1(data: memoryview, at: int, room: wire.Room) -> tuple[EntryData, int]:
+def _read_entry_data_v1(data: memoryview, at: int, budget: wire.Budget) -> tuple[EntryData, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     entity = []
     for _ in range(size):
-        one_of_entity, at = _read_entity_data_v1(data, at, room)
+        one_of_entity, at = _read_entity_data_v1(data, at, budget)
         entity.append(one_of_entity)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     ops = []
     for _ in range(size):
-        one_of_ops, at = _read_op_data_v1(data, at, room)
+        one_of_ops, at = _read_op_data_v1(data, at, budget)
         ops.append(one_of_ops)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return EntryData(entity, ops, 0, None), at
 
 
 def _read_alter_client_quotas_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterClientQuotasRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     entries = []
     for _ in range(size):
-        one_of_entries, at = _read_entry_data_v1(data, at, room)
+        one_of_entries, at = _read_entry_data_v1(data, at, budget)
         entries.append(one_of_entries)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterClientQuotasRequest(entries, validate_only), at
 
 

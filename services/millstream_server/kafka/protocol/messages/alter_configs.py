@@ -42,7 +42,7 @@ class AlterConfigsRequest(Structure):
 
 
 def _read_alterable_config_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterableConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -61,7 +61,7 @@ def _read_alterable_config_v0(
 
 
 def _read_alter_configs_resource_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -72,27 +72,27 @@ def _read_alter_configs_resource_v0(
     resource_name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_alterable_config_v0(data, at, room)
+        one_of_configs, at = _read_alterable_config_v0(data, at, budget)
         configs.append(one_of_configs)
     return AlterConfigsResource(resource_type, resource_name, configs), at
 
 
 def _read_alter_configs_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_alter_configs_resource_v0(data, at, room)
+        one_of_resources, at = _read_alter_configs_resource_v0(data, at, budget)
         resources.append(one_of_resources)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
@@ -100,7 +100,7 @@ def _read_alter_configs_request_v0(
 
 
 def _read_alterable_config_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterableConfig, int]:
     size = data[at] - 1
     at += 1
@@ -119,12 +119,12 @@ def _read_alterable_config_v2(
         value = str(data[at : (at := at + size)], "utf-8")
     else:
         value = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterableConfig(name, value), at
 
 
 def _read_alter_configs_resource_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -139,34 +139,34 @@ def _read_alter_configs_resource_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_alterable_config_v2(data, at, room)
+        one_of_configs, at = _read_alterable_config_v2(data, at, budget)
         configs.append(one_of_configs)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterConfigsResource(resource_type, resource_name, configs), at
 
 
 def _read_alter_configs_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_alter_configs_resource_v2(data, at, room)
+        one_of_resources, at = _read_alter_configs_resource_v2(data, at, budget)
         resources.append(one_of_resources)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterConfigsRequest(resources, validate_only), at
 
 

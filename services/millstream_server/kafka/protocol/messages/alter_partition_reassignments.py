@@ -49,7 +49,7 @@ class AlterPartitionReassignmentsResponse(Structure):
 
 
 def _read_reassignable_partition_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ReassignablePartition, int]:
     [partition_index] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -58,19 +58,19 @@ def _read_reassignable_partition_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         replicas = struct.unpack_from(f">{size}i", data, at)
         at += 4 * size
     else:
         replicas = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ReassignablePartition(partition_index, replicas), at
 
 
 def _read_reassignable_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ReassignableTopic, int]:
     size = data[at] - 1
     at += 1
@@ -83,19 +83,19 @@ def _read_reassignable_topic_v0(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_reassignable_partition_v0(data, at, room)
+        one_of_partitions, at = _read_reassignable_partition_v0(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ReassignableTopic(name, partitions), at
 
 
 def _read_alter_partition_reassignments_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterPartitionReassignmentsRequest, int]:
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -103,19 +103,19 @@ def _read_alter_partition_reassignments_request_v0(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_reassignable_topic_v0(data, at, room)
+        one_of_topics, at = _read_reassignable_topic_v0(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterPartitionReassignmentsRequest(timeout_ms, True, topics), at
 
 
 def _read_alter_partition_reassignments_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterPartitionReassignmentsRequest, int]:
     [timeout_ms, allow_replication_factor_change] = _LAYOUT_1.unpack_from(data, at)
     at += 5
@@ -123,14 +123,14 @@ def _read_alter_partition_reassignments_request_v1(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_reassignable_topic_v0(data, at, room)
+        one_of_topics, at = _read_reassignable_topic_v0(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterPartitionReassignmentsRequest(
         timeout_ms, allow_replication_factor_change, topics
     ), at

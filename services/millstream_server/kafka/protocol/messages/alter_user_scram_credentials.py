@@ -43,7 +43,7 @@ class AlterUserScramCredentialsResponse(Structure):
 
 
 def _read_scram_credential_deletion_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ScramCredentialDeletion, int]:
     size = data[at] - 1
     at += 1
@@ -54,12 +54,12 @@ def _read_scram_credential_deletion_v0(
     name = str(data[at : (at := at + size)], "utf-8")
     [mechanism] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ScramCredentialDeletion(name, mechanism), at
 
 
 def _read_scram_credential_upsertion_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ScramCredentialUpsertion, int]:
     size = data[at] - 1
     at += 1
@@ -84,36 +84,36 @@ def _read_scram_credential_upsertion_v0(
     if size < 0:
         raise wire.size_error(size)
     salted_password = bytes(data[at : (at := at + size)])
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ScramCredentialUpsertion(name, mechanism, iterations, salt, salted_password), at
 
 
 def _read_alter_user_scram_credentials_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterUserScramCredentialsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     deletions = []
     for _ in range(size):
-        one_of_deletions, at = _read_scram_credential_deletion_v0(data, at, room)
+        one_of_deletions, at = _read_scram_credential_deletion_v0(data, at, budget)
         deletions.append(one_of_deletions)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     upsertions = []
     for _ in range(size):
-        one_of_upsertions, at = _read_scram_credential_upsertion_v0(data, at, room)
+        one_of_upsertions, at = _read_scram_credential_upsertion_v0(data, at, budget)
         upsertions.append(one_of_upsertions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterUserScramCredentialsRequest(deletions, upsertions), at
 
 

@@ -49,13 +49,13 @@ class ApiVersionsResponse(Structure):
 
 
 def _read_api_versions_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ApiVersionsRequest, int]:
     return ApiVersionsRequest("", ""), at
 
 
 def _read_api_versions_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ApiVersionsRequest, int]:
     size = data[at] - 1
     at += 1
@@ -71,7 +71,7 @@ def _read_api_versions_request_v3(
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     client_software_version = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ApiVersionsRequest(client_software_name, client_software_version), at
 
 

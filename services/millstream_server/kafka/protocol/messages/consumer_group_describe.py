@@ -63,15 +63,15 @@ class ConsumerGroupDescribeResponse(Structure):
 
 
 def _read_consumer_group_describe_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ConsumerGroupDescribeRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     group_ids = []
     for _ in range(size):
         size = data[at] - 1
@@ -84,7 +84,7 @@ def _read_consumer_group_describe_request_v0(
         group_ids.append(one_of_group_ids)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ConsumerGroupDescribeRequest(group_ids, include_authorized_operations), at
 
 

@@ -46,7 +46,7 @@ class ConsumerGroupHeartbeatResponse(Structure):
 
 
 def _read_topic_partitions_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicPartitions, int]:
     [topic_id] = _LAYOUT_1.unpack_from(data, at)
     at += 16
@@ -54,17 +54,17 @@ def _read_topic_partitions_v0(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicPartitions(topic_id, partitions), at
 
 
 def _read_consumer_group_heartbeat_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ConsumerGroupHeartbeatRequest, int]:
     size = data[at] - 1
     at += 1
@@ -109,9 +109,9 @@ def _read_consumer_group_heartbeat_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         subscribed_topic_names = []
         for _ in range(size):
             size = data[at] - 1
@@ -139,16 +139,16 @@ def _read_consumer_group_heartbeat_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topic_partitions = []
         for _ in range(size):
-            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
+            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, budget)
             topic_partitions.append(one_of_topic_partitions)
     else:
         topic_partitions = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ConsumerGroupHeartbeatRequest(
         group_id,
         member_id,
@@ -164,7 +164,7 @@ def _read_consumer_group_heartbeat_request_v0(
 
 
 def _read_consumer_group_heartbeat_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ConsumerGroupHeartbeatRequest, int]:
     size = data[at] - 1
     at += 1
@@ -209,9 +209,9 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         subscribed_topic_names = []
         for _ in range(size):
             size = data[at] - 1
@@ -249,16 +249,16 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topic_partitions = []
         for _ in range(size):
-            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
+            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, budget)
             topic_partitions.append(one_of_topic_partitions)
     else:
         topic_partitions = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ConsumerGroupHeartbeatRequest(
         group_id,
         member_id,

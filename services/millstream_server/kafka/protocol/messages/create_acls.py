@@ -37,7 +37,9 @@ class CreateAclsResponse(Structure):
     results: Sequence[AclCreationResult] = ()
 
 
-def _read_acl_creation_v1(data: memoryview, at: int, room: wire.Room) -> tuple[AclCreation, int]:
+def _read_acl_creation_v1(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[AclCreation, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
@@ -71,21 +73,23 @@ def _read_acl_creation_v1(data: memoryview, at: int, room: wire.Room) -> tuple[A
 
 
 def _read_create_acls_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreateAclsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     creations = []
     for _ in range(size):
-        one_of_creations, at = _read_acl_creation_v1(data, at, room)
+        one_of_creations, at = _read_acl_creation_v1(data, at, budget)
         creations.append(one_of_creations)
     return CreateAclsRequest(creations), at
 
 
-def _read_acl_creation_v2(data: memoryview, at: int, room: wire.Room) -> tuple[AclCreation, int]:
+def _read_acl_creation_v2(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[AclCreation, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     size = data[at] - 1
@@ -113,7 +117,7 @@ def _read_acl_creation_v2(data: memoryview, at: int, room: wire.Room) -> tuple[A
     host = str(data[at : (at := at + size)], "utf-8")
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AclCreation(
         resource_type,
         resource_name,
@@ -126,20 +130,20 @@ def _read_acl_creation_v2(data: memoryview, at: int, room: wire.Room) -> tuple[A
 
 
 def _read_create_acls_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreateAclsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     creations = []
     for _ in range(size):
-        one_of_creations, at = _read_acl_creation_v2(data, at, room)
+        one_of_creations, at = _read_acl_creation_v2(data, at, budget)
         creations.append(one_of_creations)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreateAclsRequest(creations), at
 
 

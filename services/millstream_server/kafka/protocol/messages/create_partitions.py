@@ -40,20 +40,20 @@ class CreatePartitionsRequest(Structure):
 
 
 def _read_create_partitions_assignment_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsAssignment, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return CreatePartitionsAssignment(broker_ids), at
 
 
 def _read_create_partitions_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -65,12 +65,12 @@ def _read_create_partitions_topic_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         assignments = []
         for _ in range(size):
-            one_of_assignments, at = _read_create_partitions_assignment_v0(data, at, room)
+            one_of_assignments, at = _read_create_partitions_assignment_v0(data, at, budget)
             assignments.append(one_of_assignments)
     else:
         assignments = None
@@ -78,16 +78,16 @@ def _read_create_partitions_topic_v0(
 
 
 def _read_create_partitions_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_create_partitions_topic_v0(data, at, room)
+        one_of_topics, at = _read_create_partitions_topic_v0(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms, validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 5
@@ -95,23 +95,23 @@ def _read_create_partitions_request_v0(
 
 
 def _read_create_partitions_assignment_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsAssignment, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatePartitionsAssignment(broker_ids), at
 
 
 def _read_create_partitions_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsTopic, int]:
     size = data[at] - 1
     at += 1
@@ -127,36 +127,36 @@ def _read_create_partitions_topic_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         assignments = []
         for _ in range(size):
-            one_of_assignments, at = _read_create_partitions_assignment_v2(data, at, room)
+            one_of_assignments, at = _read_create_partitions_assignment_v2(data, at, budget)
             assignments.append(one_of_assignments)
     else:
         assignments = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatePartitionsTopic(name, count, assignments), at
 
 
 def _read_create_partitions_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatePartitionsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_create_partitions_topic_v2(data, at, room)
+        one_of_topics, at = _read_create_partitions_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms, validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 5
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatePartitionsRequest(topics, timeout_ms, validate_only), at
 
 

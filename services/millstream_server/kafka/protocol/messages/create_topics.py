@@ -64,22 +64,22 @@ class CreateTopicsResponse(Structure):
 
 
 def _read_creatable_replica_assignment_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableReplicaAssignment, int]:
     [partition_index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return CreatableReplicaAssignment(partition_index, broker_ids), at
 
 
 def _read_creatable_topic_config_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableTopicConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -98,7 +98,7 @@ def _read_creatable_topic_config_v2(
 
 
 def _read_creatable_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -109,36 +109,36 @@ def _read_creatable_topic_v2(
     at += 6
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_creatable_replica_assignment_v2(data, at, room)
+        one_of_assignments, at = _read_creatable_replica_assignment_v2(data, at, budget)
         assignments.append(one_of_assignments)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_creatable_topic_config_v2(data, at, room)
+        one_of_configs, at = _read_creatable_topic_config_v2(data, at, budget)
         configs.append(one_of_configs)
     return CreatableTopic(name, num_partitions, replication_factor, assignments, configs), at
 
 
 def _read_create_topics_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreateTopicsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_creatable_topic_v2(data, at, room)
+        one_of_topics, at = _read_creatable_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms, validate_only] = _LAYOUT_2.unpack_from(data, at)
     at += 5
@@ -146,7 +146,7 @@ def _read_create_topics_request_v2(
 
 
 def _read_creatable_replica_assignment_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableReplicaAssignment, int]:
     [partition_index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
@@ -154,17 +154,17 @@ def _read_creatable_replica_assignment_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatableReplicaAssignment(partition_index, broker_ids), at
 
 
 def _read_creatable_topic_config_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableTopicConfig, int]:
     size = data[at] - 1
     at += 1
@@ -183,12 +183,12 @@ def _read_creatable_topic_config_v5(
         value = str(data[at : (at := at + size)], "utf-8")
     else:
         value = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatableTopicConfig(name, value), at
 
 
 def _read_creatable_topic_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreatableTopic, int]:
     size = data[at] - 1
     at += 1
@@ -203,45 +203,45 @@ def _read_creatable_topic_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_creatable_replica_assignment_v5(data, at, room)
+        one_of_assignments, at = _read_creatable_replica_assignment_v5(data, at, budget)
         assignments.append(one_of_assignments)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_creatable_topic_config_v5(data, at, room)
+        one_of_configs, at = _read_creatable_topic_config_v5(data, at, budget)
         configs.append(one_of_configs)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreatableTopic(name, num_partitions, replication_factor, assignments, configs), at
 
 
 def _read_create_topics_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[CreateTopicsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_creatable_topic_v5(data, at, room)
+        one_of_topics, at = _read_creatable_topic_v5(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms, validate_only] = _LAYOUT_2.unpack_from(data, at)
     at += 5
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return CreateTopicsRequest(topics, timeout_ms, validate_only), at
 
 

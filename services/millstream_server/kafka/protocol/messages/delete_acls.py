@@ -51,7 +51,7 @@ class DeleteAclsResponse(Structure):
 
 
 def _read_delete_acls_filter_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteAclsFilter, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -95,22 +95,22 @@ def _read_delete_acls_filter_v1(
 
 
 def _read_delete_acls_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteAclsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     filters = []
     for _ in range(size):
-        one_of_filters, at = _read_delete_acls_filter_v1(data, at, room)
+        one_of_filters, at = _read_delete_acls_filter_v1(data, at, budget)
         filters.append(one_of_filters)
     return DeleteAclsRequest(filters), at
 
 
 def _read_delete_acls_filter_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteAclsFilter, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -148,7 +148,7 @@ def _read_delete_acls_filter_v2(
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteAclsFilter(
         resource_type_filter,
         resource_name_filter,
@@ -161,20 +161,20 @@ def _read_delete_acls_filter_v2(
 
 
 def _read_delete_acls_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteAclsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     filters = []
     for _ in range(size):
-        one_of_filters, at = _read_delete_acls_filter_v2(data, at, room)
+        one_of_filters, at = _read_delete_acls_filter_v2(data, at, budget)
         filters.append(one_of_filters)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteAclsRequest(filters), at
 
 

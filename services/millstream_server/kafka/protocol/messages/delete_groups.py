@@ -26,13 +26,13 @@ class DeleteGroupsResponse(Structure):
 
 
 def _read_delete_groups_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
@@ -45,15 +45,15 @@ def _read_delete_groups_request_v0(
 
 
 def _read_delete_groups_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteGroupsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups_names = []
     for _ in range(size):
         size = data[at] - 1
@@ -64,7 +64,7 @@ def _read_delete_groups_request_v2(
             raise wire.size_error(size)
         one_of_groups_names = str(data[at : (at := at + size)], "utf-8")
         groups_names.append(one_of_groups_names)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteGroupsRequest(groups_names), at
 
 

@@ -44,7 +44,7 @@ class DeleteRecordsResponse(Structure):
 
 
 def _read_delete_records_partition_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsPartition, int]:
     [partition_index, offset] = _LAYOUT_0.unpack_from(data, at)
     at += 12
@@ -52,7 +52,7 @@ def _read_delete_records_partition_v0(
 
 
 def _read_delete_records_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -61,27 +61,27 @@ def _read_delete_records_topic_v0(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_delete_records_partition_v0(data, at, room)
+        one_of_partitions, at = _read_delete_records_partition_v0(data, at, budget)
         partitions.append(one_of_partitions)
     return DeleteRecordsTopic(name, partitions), at
 
 
 def _read_delete_records_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_delete_records_topic_v0(data, at, room)
+        one_of_topics, at = _read_delete_records_topic_v0(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 4
@@ -89,16 +89,16 @@ def _read_delete_records_request_v0(
 
 
 def _read_delete_records_partition_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsPartition, int]:
     [partition_index, offset] = _LAYOUT_0.unpack_from(data, at)
     at += 12
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteRecordsPartition(partition_index, offset), at
 
 
 def _read_delete_records_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsTopic, int]:
     size = data[at] - 1
     at += 1
@@ -111,34 +111,34 @@ def _read_delete_records_topic_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_delete_records_partition_v2(data, at, room)
+        one_of_partitions, at = _read_delete_records_partition_v2(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteRecordsTopic(name, partitions), at
 
 
 def _read_delete_records_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteRecordsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_delete_records_topic_v2(data, at, room)
+        one_of_topics, at = _read_delete_records_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteRecordsRequest(topics, timeout_ms), at
 
 

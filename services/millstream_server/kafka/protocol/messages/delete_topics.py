@@ -37,13 +37,13 @@ class DeleteTopicsResponse(Structure):
 
 
 def _read_delete_topics_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteTopicsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topic_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
@@ -58,15 +58,15 @@ def _read_delete_topics_request_v1(
 
 
 def _read_delete_topics_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteTopicsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topic_names = []
     for _ in range(size):
         size = data[at] - 1
@@ -79,12 +79,12 @@ def _read_delete_topics_request_v4(
         topic_names.append(one_of_topic_names)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteTopicsRequest((), timeout_ms, topic_names), at
 
 
 def _read_delete_topic_state_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteTopicState, int]:
     size = data[at] - 1
     at += 1
@@ -98,27 +98,27 @@ def _read_delete_topic_state_v6(
         name = None
     [topic_id] = _LAYOUT_1.unpack_from(data, at)
     at += 16
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteTopicState(name, topic_id), at
 
 
 def _read_delete_topics_request_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DeleteTopicsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_delete_topic_state_v6(data, at, room)
+        one_of_topics, at = _read_delete_topic_state_v6(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DeleteTopicsRequest(topics, timeout_ms, ()), at
 
 

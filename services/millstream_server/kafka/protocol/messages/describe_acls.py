@@ -44,7 +44,7 @@ class DescribeAclsResponse(Structure):
 
 
 def _read_describe_acls_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeAclsRequest, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -88,7 +88,7 @@ def _read_describe_acls_request_v1(
 
 
 def _read_describe_acls_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeAclsRequest, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -126,7 +126,7 @@ def _read_describe_acls_request_v2(
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeAclsRequest(
         resource_type_filter,
         resource_name_filter,

@@ -47,7 +47,7 @@ class DescribeClientQuotasResponse(Structure):
 
 
 def _read_component_data_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ComponentData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -68,16 +68,16 @@ def _read_component_data_v0(
 
 
 def _read_describe_client_quotas_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeClientQuotasRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     components = []
     for _ in range(size):
-        one_of_components, at = _read_component_data_v0(data, at, room)
+        one_of_components, at = _read_component_data_v0(data, at, budget)
         components.append(one_of_components)
     [strict] = _LAYOUT_1.unpack_from(data, at)
     at += 1
@@ -85,7 +85,7 @@ def _read_describe_client_quotas_request_v0(
 
 
 def _read_component_data_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ComponentData, int]:
     size = data[at] - 1
     at += 1
@@ -106,27 +106,27 @@ def _read_component_data_v1(
         match = str(data[at : (at := at + size)], "utf-8")
     else:
         match = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ComponentData(entity_type, match_type, match), at
 
 
 def _read_describe_client_quotas_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeClientQuotasRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     components = []
     for _ in range(size):
-        one_of_components, at = _read_component_data_v1(data, at, room)
+        one_of_components, at = _read_component_data_v1(data, at, budget)
         components.append(one_of_components)
     [strict] = _LAYOUT_1.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeClientQuotasRequest(components, strict), at
 
 

@@ -41,31 +41,31 @@ class DescribeClusterResponse(Structure):
 
 
 def _read_describe_cluster_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeClusterRequest, int]:
     [include_cluster_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeClusterRequest(include_cluster_authorized_operations, 1, False), at
 
 
 def _read_describe_cluster_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeClusterRequest, int]:
     [include_cluster_authorized_operations, endpoint_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeClusterRequest(include_cluster_authorized_operations, endpoint_type, False), at
 
 
 def _read_describe_cluster_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeClusterRequest, int]:
     [include_cluster_authorized_operations, endpoint_type, include_fenced_brokers] = (
         _LAYOUT_2.unpack_from(data, at)
     )
     at += 3
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeClusterRequest(
         include_cluster_authorized_operations, endpoint_type, include_fenced_brokers
     ), at

@@ -58,7 +58,7 @@ class DescribeConfigsResponse(Structure):
 
 
 def _read_describe_configs_resource_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -70,9 +70,9 @@ def _read_describe_configs_resource_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         configuration_keys = []
         for _ in range(size):
             [size] = wire.INT16.unpack_from(data, at)
@@ -87,16 +87,16 @@ def _read_describe_configs_resource_v1(
 
 
 def _read_describe_configs_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_describe_configs_resource_v1(data, at, room)
+        one_of_resources, at = _read_describe_configs_resource_v1(data, at, budget)
         resources.append(one_of_resources)
     [include_synonyms] = _LAYOUT_1.unpack_from(data, at)
     at += 1
@@ -104,16 +104,16 @@ def _read_describe_configs_request_v1(
 
 
 def _read_describe_configs_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_describe_configs_resource_v1(data, at, room)
+        one_of_resources, at = _read_describe_configs_resource_v1(data, at, budget)
         resources.append(one_of_resources)
     [include_synonyms, include_documentation] = _LAYOUT_2.unpack_from(data, at)
     at += 2
@@ -121,7 +121,7 @@ def _read_describe_configs_request_v3(
 
 
 def _read_describe_configs_resource_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -137,9 +137,9 @@ def _read_describe_configs_resource_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         configuration_keys = []
         for _ in range(size):
             size = data[at] - 1
@@ -152,27 +152,27 @@ def _read_describe_configs_resource_v4(
             configuration_keys.append(one_of_configuration_keys)
     else:
         configuration_keys = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeConfigsResource(resource_type, resource_name, configuration_keys), at
 
 
 def _read_describe_configs_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeConfigsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_describe_configs_resource_v4(data, at, room)
+        one_of_resources, at = _read_describe_configs_resource_v4(data, at, budget)
         resources.append(one_of_resources)
     [include_synonyms, include_documentation] = _LAYOUT_2.unpack_from(data, at)
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeConfigsRequest(resources, include_synonyms, include_documentation), at
 
 

@@ -43,13 +43,13 @@ class DescribeGroupsResponse(Structure):
 
 
 def _read_describe_groups_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
@@ -62,13 +62,13 @@ def _read_describe_groups_request_v0(
 
 
 def _read_describe_groups_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
@@ -83,15 +83,15 @@ def _read_describe_groups_request_v3(
 
 
 def _read_describe_groups_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeGroupsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups = []
     for _ in range(size):
         size = data[at] - 1
@@ -104,7 +104,7 @@ def _read_describe_groups_request_v5(
         groups.append(one_of_groups)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeGroupsRequest(groups, include_authorized_operations), at
 
 

@@ -50,7 +50,7 @@ class DescribeLogDirsResponse(Structure):
 
 
 def _read_describable_log_dir_topic_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribableLogDirTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -59,26 +59,26 @@ def _read_describable_log_dir_topic_v1(
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return DescribableLogDirTopic(topic, partitions), at
 
 
 def _read_describe_log_dirs_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeLogDirsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_describable_log_dir_topic_v1(data, at, room)
+            one_of_topics, at = _read_describable_log_dir_topic_v1(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -86,7 +86,7 @@ def _read_describe_log_dirs_request_v1(
 
 
 def _read_describable_log_dir_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribableLogDirTopic, int]:
     size = data[at] - 1
     at += 1
@@ -99,33 +99,33 @@ def _read_describable_log_dir_topic_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribableLogDirTopic(topic, partitions), at
 
 
 def _read_describe_log_dirs_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeLogDirsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_describable_log_dir_topic_v2(data, at, room)
+            one_of_topics, at = _read_describable_log_dir_topic_v2(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeLogDirsRequest(topics), at
 
 

@@ -47,7 +47,9 @@ class DescribeProducersResponse(Structure):
     topics: Sequence[TopicResponse] = ()
 
 
-def _read_topic_request_v0(data: memoryview, at: int, room: wire.Room) -> tuple[TopicRequest, int]:
+def _read_topic_request_v0(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[TopicRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -59,30 +61,30 @@ def _read_topic_request_v0(data: memoryview, at: int, room: wire.Room) -> tuple[
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicRequest(name, partition_indexes), at
 
 
 def _read_describe_producers_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeProducersRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_topic_request_v0(data, at, room)
+        one_of_topics, at = _read_topic_request_v0(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeProducersRequest(topics), at
 
 

@@ -65,15 +65,15 @@ class DescribeQuorumResponse(Structure):
 
 
 def _read_partition_data_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[PartitionData, int]:
     [partition_index] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return PartitionData(partition_index, 0, None, 0, 0, 0, (), ()), at
 
 
-def _read_topic_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[TopicData, int]:
+def _read_topic_data_v0(data: memoryview, at: int, budget: wire.Budget) -> tuple[TopicData, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -85,32 +85,32 @@ def _read_topic_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[Top
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_partition_data_v0(data, at, room)
+        one_of_partitions, at = _read_partition_data_v0(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicData(topic_name, partitions), at
 
 
 def _read_describe_quorum_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeQuorumRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_topic_data_v0(data, at, room)
+        one_of_topics, at = _read_topic_data_v0(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeQuorumRequest(topics), at
 
 

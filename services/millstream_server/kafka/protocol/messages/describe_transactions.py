@@ -38,15 +38,15 @@ class DescribeTransactionsResponse(Structure):
 
 
 def _read_describe_transactions_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeTransactionsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     transactional_ids = []
     for _ in range(size):
         size = data[at] - 1
@@ -57,7 +57,7 @@ def _read_describe_transactions_request_v0(
             raise wire.size_error(size)
         one_of_transactional_ids = str(data[at : (at := at + size)], "utf-8")
         transactional_ids.append(one_of_transactional_ids)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeTransactionsRequest(transactional_ids), at
 
 

@@ -39,7 +39,7 @@ class DescribeUserScramCredentialsResponse(Structure):
     results: Sequence[DescribeUserScramCredentialsResult] = ()
 
 
-def _read_user_name_v0(data: memoryview, at: int, room: wire.Room) -> tuple[UserName, int]:
+def _read_user_name_v0(data: memoryview, at: int, budget: wire.Budget) -> tuple[UserName, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -47,28 +47,28 @@ def _read_user_name_v0(data: memoryview, at: int, room: wire.Room) -> tuple[User
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     name = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return UserName(name), at
 
 
 def _read_describe_user_scram_credentials_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[DescribeUserScramCredentialsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         users = []
         for _ in range(size):
-            one_of_users, at = _read_user_name_v0(data, at, room)
+            one_of_users, at = _read_user_name_v0(data, at, budget)
             users.append(one_of_users)
     else:
         users = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return DescribeUserScramCredentialsRequest(users), at
 
 

@@ -41,7 +41,7 @@ class ElectLeadersResponse(Structure):
 
 
 def _read_topic_partitions_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicPartitions, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -50,26 +50,26 @@ def _read_topic_partitions_v0(
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return TopicPartitions(topic, partitions), at
 
 
 def _read_elect_leaders_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ElectLeadersRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topic_partitions = []
         for _ in range(size):
-            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
+            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, budget)
             topic_partitions.append(one_of_topic_partitions)
     else:
         topic_partitions = None
@@ -79,19 +79,19 @@ def _read_elect_leaders_request_v0(
 
 
 def _read_elect_leaders_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ElectLeadersRequest, int]:
     [election_type] = _LAYOUT_1.unpack_from(data, at)
     at += 1
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topic_partitions = []
         for _ in range(size):
-            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
+            one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, budget)
             topic_partitions.append(one_of_topic_partitions)
     else:
         topic_partitions = None
@@ -101,7 +101,7 @@ def _read_elect_leaders_request_v1(
 
 
 def _read_topic_partitions_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicPartitions, int]:
     size = data[at] - 1
     at += 1
@@ -114,17 +114,17 @@ def _read_topic_partitions_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicPartitions(topic, partitions), at
 
 
 def _read_elect_leaders_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ElectLeadersRequest, int]:
     [election_type] = _LAYOUT_1.unpack_from(data, at)
     at += 1
@@ -133,18 +133,18 @@ def _read_elect_leaders_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topic_partitions = []
         for _ in range(size):
-            one_of_topic_partitions, at = _read_topic_partitions_v2(data, at, room)
+            one_of_topic_partitions, at = _read_topic_partitions_v2(data, at, budget)
             topic_partitions.append(one_of_topic_partitions)
     else:
         topic_partitions = None
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ElectLeadersRequest(election_type, topic_partitions, timeout_ms), at
 
 

@@ -23,7 +23,7 @@ class EndTxnResponse(Structure):
 
 
 def _read_end_txn_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[EndTxnRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -36,7 +36,7 @@ def _read_end_txn_request_v0(
 
 
 def _read_end_txn_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[EndTxnRequest, int]:
     size = data[at] - 1
     at += 1
@@ -47,7 +47,7 @@ def _read_end_txn_request_v3(
     transactional_id = str(data[at : (at := at + size)], "utf-8")
     [producer_id, producer_epoch, committed] = _LAYOUT_0.unpack_from(data, at)
     at += 11
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return EndTxnRequest(transactional_id, producer_id, producer_epoch, committed), at
 
 

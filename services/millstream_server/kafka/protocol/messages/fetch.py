@@ -115,14 +115,14 @@ class FetchResponse(Structure):
 
 
 def _read_fetch_partition_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FetchPartition, int]:
     [partition, fetch_offset, partition_max_bytes] = _LAYOUT_1.unpack_from(data, at)
     at += 16
     return FetchPartition(partition, -1, fetch_offset, -1, -1, partition_max_bytes), at
 
 
-def _read_fetch_topic_v4(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
+def _read_fetch_topic_v4(data: memoryview, at: int, budget: wire.Budget) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size < 0 or size > wire.STRING_BYTES_MAX:
@@ -130,29 +130,31 @@ def _read_fetch_topic_v4(data: memoryview, at: int, room: wire.Room) -> tuple[Fe
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_fetch_partition_v4(data, at, room)
+        one_of_partitions, at = _read_fetch_partition_v4(data, at, budget)
         partitions.append(one_of_partitions)
     return FetchTopic(wire.NO_UUID, partitions, topic), at
 
 
-def _read_fetch_request_v4(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v4(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level] = _LAYOUT_0.unpack_from(
         data, at
     )
     at += 17
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v4(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v4(data, at, budget)
         topics.append(one_of_topics)
     return FetchRequest(
         max_wait_ms, min_bytes, max_bytes, isolation_level, 0, -1, topics, (), "", replica_id
@@ -160,7 +162,7 @@ def _read_fetch_request_v4(data: memoryview, at: int, room: wire.Room) -> tuple[
 
 
 def _read_fetch_partition_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FetchPartition, int]:
     [partition, fetch_offset, log_start_offset, partition_max_bytes] = _LAYOUT_2.unpack_from(
         data, at
@@ -171,7 +173,7 @@ def _read_fetch_partition_v5(
     ), at
 
 
-def _read_fetch_topic_v5(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
+def _read_fetch_topic_v5(data: memoryview, at: int, budget: wire.Budget) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size < 0 or size > wire.STRING_BYTES_MAX:
@@ -179,29 +181,31 @@ def _read_fetch_topic_v5(data: memoryview, at: int, room: wire.Room) -> tuple[Fe
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_fetch_partition_v5(data, at, room)
+        one_of_partitions, at = _read_fetch_partition_v5(data, at, budget)
         partitions.append(one_of_partitions)
     return FetchTopic(wire.NO_UUID, partitions, topic), at
 
 
-def _read_fetch_request_v5(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v5(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level] = _LAYOUT_0.unpack_from(
         data, at
     )
     at += 17
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v5(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v5(data, at, budget)
         topics.append(one_of_topics)
     return FetchRequest(
         max_wait_ms, min_bytes, max_bytes, isolation_level, 0, -1, topics, (), "", replica_id
@@ -209,7 +213,7 @@ def _read_fetch_request_v5(data: memoryview, at: int, room: wire.Room) -> tuple[
 
 
 def _read_forgotten_topic_v7(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ForgottenTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -218,36 +222,38 @@ def _read_forgotten_topic_v7(
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return ForgottenTopic(wire.NO_UUID, partitions, topic), at
 
 
-def _read_fetch_request_v7(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v7(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_3.unpack_from(data, at)
     )
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v5(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v5(data, at, budget)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     return FetchRequest(
         max_wait_ms,
@@ -264,7 +270,7 @@ def _read_fetch_request_v7(data: memoryview, at: int, room: wire.Room) -> tuple[
 
 
 def _read_fetch_partition_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FetchPartition, int]:
     [partition, current_leader_epoch, fetch_offset, log_start_offset, partition_max_bytes] = (
         _LAYOUT_4.unpack_from(data, at)
@@ -275,7 +281,7 @@ def _read_fetch_partition_v9(
     ), at
 
 
-def _read_fetch_topic_v9(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
+def _read_fetch_topic_v9(data: memoryview, at: int, budget: wire.Budget) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size < 0 or size > wire.STRING_BYTES_MAX:
@@ -283,38 +289,40 @@ def _read_fetch_topic_v9(data: memoryview, at: int, room: wire.Room) -> tuple[Fe
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_fetch_partition_v9(data, at, room)
+        one_of_partitions, at = _read_fetch_partition_v9(data, at, budget)
         partitions.append(one_of_partitions)
     return FetchTopic(wire.NO_UUID, partitions, topic), at
 
 
-def _read_fetch_request_v9(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v9(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_3.unpack_from(data, at)
     )
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v9(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v9(data, at, budget)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     return FetchRequest(
         max_wait_ms,
@@ -330,28 +338,30 @@ def _read_fetch_request_v9(data: memoryview, at: int, room: wire.Room) -> tuple[
     ), at
 
 
-def _read_fetch_request_v11(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v11(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_3.unpack_from(data, at)
     )
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v9(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v9(data, at, budget)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -373,7 +383,7 @@ def _read_fetch_request_v11(data: memoryview, at: int, room: wire.Room) -> tuple
 
 
 def _read_fetch_partition_v12(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FetchPartition, int]:
     [
         partition,
@@ -384,7 +394,7 @@ def _read_fetch_partition_v12(
         partition_max_bytes,
     ] = _LAYOUT_5.unpack_from(data, at)
     at += 32
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchPartition(
         partition,
         current_leader_epoch,
@@ -395,7 +405,7 @@ def _read_fetch_partition_v12(
     ), at
 
 
-def _read_fetch_topic_v12(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
+def _read_fetch_topic_v12(data: memoryview, at: int, budget: wire.Budget) -> tuple[FetchTopic, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
@@ -407,19 +417,19 @@ def _read_fetch_topic_v12(data: memoryview, at: int, room: wire.Room) -> tuple[F
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_fetch_partition_v12(data, at, room)
+        one_of_partitions, at = _read_fetch_partition_v12(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchTopic(wire.NO_UUID, partitions, topic), at
 
 
 def _read_forgotten_topic_v12(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ForgottenTopic, int]:
     size = data[at] - 1
     at += 1
@@ -432,16 +442,18 @@ def _read_forgotten_topic_v12(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ForgottenTopic(wire.NO_UUID, partitions, topic), at
 
 
-def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v12(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_3.unpack_from(data, at)
     )
@@ -450,23 +462,23 @@ def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v12(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v12(data, at, budget)
         topics.append(one_of_topics)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v12(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v12(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     size = data[at] - 1
     at += 1
@@ -475,7 +487,7 @@ def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     rack_id = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchRequest(
         max_wait_ms,
         min_bytes,
@@ -490,26 +502,26 @@ def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple
     ), at
 
 
-def _read_fetch_topic_v13(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
+def _read_fetch_topic_v13(data: memoryview, at: int, budget: wire.Budget) -> tuple[FetchTopic, int]:
     [topic_id] = _LAYOUT_6.unpack_from(data, at)
     at += 16
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_fetch_partition_v12(data, at, room)
+        one_of_partitions, at = _read_fetch_partition_v12(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchTopic(topic_id, partitions, ""), at
 
 
 def _read_forgotten_topic_v13(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ForgottenTopic, int]:
     [topic_id] = _LAYOUT_6.unpack_from(data, at)
     at += 16
@@ -517,16 +529,18 @@ def _read_forgotten_topic_v13(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ForgottenTopic(topic_id, partitions, ""), at
 
 
-def _read_fetch_request_v13(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v13(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [replica_id, max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_3.unpack_from(data, at)
     )
@@ -535,23 +549,23 @@ def _read_fetch_request_v13(data: memoryview, at: int, room: wire.Room) -> tuple
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v13(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v13(data, at, budget)
         topics.append(one_of_topics)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     size = data[at] - 1
     at += 1
@@ -560,7 +574,7 @@ def _read_fetch_request_v13(data: memoryview, at: int, room: wire.Room) -> tuple
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     rack_id = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchRequest(
         max_wait_ms,
         min_bytes,
@@ -575,7 +589,9 @@ def _read_fetch_request_v13(data: memoryview, at: int, room: wire.Room) -> tuple
     ), at
 
 
-def _read_fetch_request_v15(data: memoryview, at: int, room: wire.Room) -> tuple[FetchRequest, int]:
+def _read_fetch_request_v15(
+    data: memoryview, at: int, budget: wire.Budget
+) -> tuple[FetchRequest, int]:
     [max_wait_ms, min_bytes, max_bytes, isolation_level, session_id, session_epoch] = (
         _LAYOUT_7.unpack_from(data, at)
     )
@@ -584,23 +600,23 @@ def _read_fetch_request_v15(data: memoryview, at: int, room: wire.Room) -> tuple
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_fetch_topic_v13(data, at, room)
+        one_of_topics, at = _read_fetch_topic_v13(data, at, budget)
         topics.append(one_of_topics)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     forgotten_topics_data = []
     for _ in range(size):
-        one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, room)
+        one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, budget)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     size = data[at] - 1
     at += 1
@@ -609,7 +625,7 @@ def _read_fetch_request_v15(data: memoryview, at: int, room: wire.Room) -> tuple
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     rack_id = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FetchRequest(
         max_wait_ms,
         min_bytes,

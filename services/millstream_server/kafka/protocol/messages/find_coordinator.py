@@ -39,7 +39,7 @@ class FindCoordinatorResponse(Structure):
 
 
 def _read_find_coordinator_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -50,7 +50,7 @@ def _read_find_coordinator_request_v0(
 
 
 def _read_find_coordinator_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -63,7 +63,7 @@ def _read_find_coordinator_request_v1(
 
 
 def _read_find_coordinator_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FindCoordinatorRequest, int]:
     size = data[at] - 1
     at += 1
@@ -74,12 +74,12 @@ def _read_find_coordinator_request_v3(
     key = str(data[at : (at := at + size)], "utf-8")
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FindCoordinatorRequest(key_type, (), key), at
 
 
 def _read_find_coordinator_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[FindCoordinatorRequest, int]:
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -87,9 +87,9 @@ def _read_find_coordinator_request_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     coordinator_keys = []
     for _ in range(size):
         size = data[at] - 1
@@ -100,7 +100,7 @@ def _read_find_coordinator_request_v4(
             raise wire.size_error(size)
         one_of_coordinator_keys = str(data[at : (at := at + size)], "utf-8")
         coordinator_keys.append(one_of_coordinator_keys)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return FindCoordinatorRequest(key_type, coordinator_keys, ""), at
 
 

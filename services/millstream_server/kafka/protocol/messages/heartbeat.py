@@ -24,7 +24,7 @@ class HeartbeatResponse(Structure):
 
 
 def _read_heartbeat_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[HeartbeatRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -42,7 +42,7 @@ def _read_heartbeat_request_v0(
 
 
 def _read_heartbeat_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[HeartbeatRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -68,7 +68,7 @@ def _read_heartbeat_request_v3(
 
 
 def _read_heartbeat_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[HeartbeatRequest, int]:
     size = data[at] - 1
     at += 1
@@ -96,7 +96,7 @@ def _read_heartbeat_request_v4(
         group_instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         group_instance_id = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return HeartbeatRequest(group_id, generation_id, member_id, group_instance_id), at
 
 

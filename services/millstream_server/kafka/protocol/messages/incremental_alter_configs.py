@@ -43,7 +43,7 @@ class IncrementalAlterConfigsRequest(Structure):
 
 
 def _read_alterable_config_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterableConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -64,7 +64,7 @@ def _read_alterable_config_v0(
 
 
 def _read_alter_configs_resource_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -75,27 +75,27 @@ def _read_alter_configs_resource_v0(
     resource_name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_alterable_config_v0(data, at, room)
+        one_of_configs, at = _read_alterable_config_v0(data, at, budget)
         configs.append(one_of_configs)
     return AlterConfigsResource(resource_type, resource_name, configs), at
 
 
 def _read_incremental_alter_configs_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[IncrementalAlterConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_alter_configs_resource_v0(data, at, room)
+        one_of_resources, at = _read_alter_configs_resource_v0(data, at, budget)
         resources.append(one_of_resources)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
@@ -103,7 +103,7 @@ def _read_incremental_alter_configs_request_v0(
 
 
 def _read_alterable_config_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterableConfig, int]:
     size = data[at] - 1
     at += 1
@@ -124,12 +124,12 @@ def _read_alterable_config_v1(
         value = str(data[at : (at := at + size)], "utf-8")
     else:
         value = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterableConfig(name, config_operation, value), at
 
 
 def _read_alter_configs_resource_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[AlterConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -144,34 +144,34 @@ def _read_alter_configs_resource_v1(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     configs = []
     for _ in range(size):
-        one_of_configs, at = _read_alterable_config_v1(data, at, room)
+        one_of_configs, at = _read_alterable_config_v1(data, at, budget)
         configs.append(one_of_configs)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return AlterConfigsResource(resource_type, resource_name, configs), at
 
 
 def _read_incremental_alter_configs_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[IncrementalAlterConfigsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     resources = []
     for _ in range(size):
-        one_of_resources, at = _read_alter_configs_resource_v1(data, at, room)
+        one_of_resources, at = _read_alter_configs_resource_v1(data, at, budget)
         resources.append(one_of_resources)
     [validate_only] = _LAYOUT_1.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return IncrementalAlterConfigsRequest(resources, validate_only), at
 
 

@@ -26,7 +26,7 @@ class InitProducerIdResponse(Structure):
 
 
 def _read_init_producer_id_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[InitProducerIdRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -42,7 +42,7 @@ def _read_init_producer_id_request_v0(
 
 
 def _read_init_producer_id_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[InitProducerIdRequest, int]:
     size = data[at] - 1
     at += 1
@@ -56,12 +56,12 @@ def _read_init_producer_id_request_v2(
         transactional_id = None
     [transaction_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return InitProducerIdRequest(transactional_id, transaction_timeout_ms, -1, -1), at
 
 
 def _read_init_producer_id_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[InitProducerIdRequest, int]:
     size = data[at] - 1
     at += 1
@@ -75,7 +75,7 @@ def _read_init_producer_id_request_v3(
         transactional_id = None
     [transaction_timeout_ms, producer_id, producer_epoch] = _LAYOUT_1.unpack_from(data, at)
     at += 14
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return InitProducerIdRequest(
         transactional_id, transaction_timeout_ms, producer_id, producer_epoch
     ), at

@@ -49,7 +49,7 @@ class JoinGroupResponse(Structure):
 
 
 def _read_join_group_request_protocol_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequestProtocol, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -65,7 +65,7 @@ def _read_join_group_request_protocol_v0(
 
 
 def _read_join_group_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -86,12 +86,12 @@ def _read_join_group_request_v0(
     protocol_type = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     protocols = []
     for _ in range(size):
-        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
+        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, budget)
         protocols.append(one_of_protocols)
     return JoinGroupRequest(
         group_id, session_timeout_ms, -1, member_id, None, protocol_type, protocols, None
@@ -99,7 +99,7 @@ def _read_join_group_request_v0(
 
 
 def _read_join_group_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -120,12 +120,12 @@ def _read_join_group_request_v1(
     protocol_type = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     protocols = []
     for _ in range(size):
-        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
+        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, budget)
         protocols.append(one_of_protocols)
     return JoinGroupRequest(
         group_id,
@@ -140,7 +140,7 @@ def _read_join_group_request_v1(
 
 
 def _read_join_group_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -169,12 +169,12 @@ def _read_join_group_request_v5(
     protocol_type = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     protocols = []
     for _ in range(size):
-        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
+        one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, budget)
         protocols.append(one_of_protocols)
     return JoinGroupRequest(
         group_id,
@@ -189,7 +189,7 @@ def _read_join_group_request_v5(
 
 
 def _read_join_group_request_protocol_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequestProtocol, int]:
     size = data[at] - 1
     at += 1
@@ -205,12 +205,12 @@ def _read_join_group_request_protocol_v6(
     if size < 0:
         raise wire.size_error(size)
     metadata = bytes(data[at : (at := at + size)])
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return JoinGroupRequestProtocol(name, metadata), at
 
 
 def _read_join_group_request_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -249,14 +249,14 @@ def _read_join_group_request_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     protocols = []
     for _ in range(size):
-        one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, room)
+        one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, budget)
         protocols.append(one_of_protocols)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return JoinGroupRequest(
         group_id,
         session_timeout_ms,
@@ -270,7 +270,7 @@ def _read_join_group_request_v6(
 
 
 def _read_join_group_request_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[JoinGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -309,12 +309,12 @@ def _read_join_group_request_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     protocols = []
     for _ in range(size):
-        one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, room)
+        one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, budget)
         protocols.append(one_of_protocols)
     size = data[at] - 1
     at += 1
@@ -326,7 +326,7 @@ def _read_join_group_request_v8(
         reason = str(data[at : (at := at + size)], "utf-8")
     else:
         reason = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return JoinGroupRequest(
         group_id,
         session_timeout_ms,

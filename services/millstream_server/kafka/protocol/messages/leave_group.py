@@ -36,7 +36,7 @@ class LeaveGroupResponse(Structure):
 
 
 def _read_leave_group_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[LeaveGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -52,7 +52,7 @@ def _read_leave_group_request_v0(
 
 
 def _read_member_identity_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MemberIdentity, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -71,7 +71,7 @@ def _read_member_identity_v3(
 
 
 def _read_leave_group_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[LeaveGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -80,18 +80,18 @@ def _read_leave_group_request_v3(
     group_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     members = []
     for _ in range(size):
-        one_of_members, at = _read_member_identity_v3(data, at, room)
+        one_of_members, at = _read_member_identity_v3(data, at, budget)
         members.append(one_of_members)
     return LeaveGroupRequest(group_id, members, ""), at
 
 
 def _read_member_identity_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MemberIdentity, int]:
     size = data[at] - 1
     at += 1
@@ -110,12 +110,12 @@ def _read_member_identity_v4(
         group_instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         group_instance_id = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MemberIdentity(member_id, group_instance_id, None), at
 
 
 def _read_leave_group_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[LeaveGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -128,19 +128,19 @@ def _read_leave_group_request_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     members = []
     for _ in range(size):
-        one_of_members, at = _read_member_identity_v4(data, at, room)
+        one_of_members, at = _read_member_identity_v4(data, at, budget)
         members.append(one_of_members)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return LeaveGroupRequest(group_id, members, ""), at
 
 
 def _read_member_identity_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MemberIdentity, int]:
     size = data[at] - 1
     at += 1
@@ -169,12 +169,12 @@ def _read_member_identity_v5(
         reason = str(data[at : (at := at + size)], "utf-8")
     else:
         reason = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MemberIdentity(member_id, group_instance_id, reason), at
 
 
 def _read_leave_group_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[LeaveGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -187,14 +187,14 @@ def _read_leave_group_request_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     members = []
     for _ in range(size):
-        one_of_members, at = _read_member_identity_v5(data, at, room)
+        one_of_members, at = _read_member_identity_v5(data, at, budget)
         members.append(one_of_members)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return LeaveGroupRequest(group_id, members, ""), at
 
 

@@ -30,28 +30,28 @@ class ListGroupsResponse(Structure):
 
 
 def _read_list_groups_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListGroupsRequest, int]:
     return ListGroupsRequest((), ()), at
 
 
 def _read_list_groups_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListGroupsRequest, int]:
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListGroupsRequest((), ()), at
 
 
 def _read_list_groups_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListGroupsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     states_filter = []
     for _ in range(size):
         size = data[at] - 1
@@ -62,20 +62,20 @@ def _read_list_groups_request_v4(
             raise wire.size_error(size)
         one_of_states_filter = str(data[at : (at := at + size)], "utf-8")
         states_filter.append(one_of_states_filter)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListGroupsRequest(states_filter, ()), at
 
 
 def _read_list_groups_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListGroupsRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     states_filter = []
     for _ in range(size):
         size = data[at] - 1
@@ -90,9 +90,9 @@ def _read_list_groups_request_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     types_filter = []
     for _ in range(size):
         size = data[at] - 1
@@ -103,7 +103,7 @@ def _read_list_groups_request_v5(
             raise wire.size_error(size)
         one_of_types_filter = str(data[at : (at := at + size)], "utf-8")
         types_filter.append(one_of_types_filter)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListGroupsRequest(states_filter, types_filter), at
 
 

@@ -52,7 +52,7 @@ class ListOffsetsResponse(Structure):
 
 
 def _read_list_offsets_partition_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsPartition, int]:
     [partition_index, timestamp] = _LAYOUT_1.unpack_from(data, at)
     at += 12
@@ -60,7 +60,7 @@ def _read_list_offsets_partition_v1(
 
 
 def _read_list_offsets_topic_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -69,52 +69,52 @@ def _read_list_offsets_topic_v1(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_list_offsets_partition_v1(data, at, room)
+        one_of_partitions, at = _read_list_offsets_partition_v1(data, at, budget)
         partitions.append(one_of_partitions)
     return ListOffsetsTopic(name, partitions), at
 
 
 def _read_list_offsets_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_list_offsets_topic_v1(data, at, room)
+        one_of_topics, at = _read_list_offsets_topic_v1(data, at, budget)
         topics.append(one_of_topics)
     return ListOffsetsRequest(replica_id, 0, topics, 0), at
 
 
 def _read_list_offsets_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_list_offsets_topic_v1(data, at, room)
+        one_of_topics, at = _read_list_offsets_topic_v1(data, at, budget)
         topics.append(one_of_topics)
     return ListOffsetsRequest(replica_id, isolation_level, topics, 0), at
 
 
 def _read_list_offsets_partition_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsPartition, int]:
     [partition_index, current_leader_epoch, timestamp] = _LAYOUT_3.unpack_from(data, at)
     at += 16
@@ -122,7 +122,7 @@ def _read_list_offsets_partition_v4(
 
 
 def _read_list_offsets_topic_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -131,44 +131,44 @@ def _read_list_offsets_topic_v4(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_list_offsets_partition_v4(data, at, room)
+        one_of_partitions, at = _read_list_offsets_partition_v4(data, at, budget)
         partitions.append(one_of_partitions)
     return ListOffsetsTopic(name, partitions), at
 
 
 def _read_list_offsets_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_list_offsets_topic_v4(data, at, room)
+        one_of_topics, at = _read_list_offsets_topic_v4(data, at, budget)
         topics.append(one_of_topics)
     return ListOffsetsRequest(replica_id, isolation_level, topics, 0), at
 
 
 def _read_list_offsets_partition_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsPartition, int]:
     [partition_index, current_leader_epoch, timestamp] = _LAYOUT_3.unpack_from(data, at)
     at += 16
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListOffsetsPartition(partition_index, current_leader_epoch, timestamp), at
 
 
 def _read_list_offsets_topic_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsTopic, int]:
     size = data[at] - 1
     at += 1
@@ -181,19 +181,19 @@ def _read_list_offsets_topic_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_list_offsets_partition_v6(data, at, room)
+        one_of_partitions, at = _read_list_offsets_partition_v6(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListOffsetsTopic(name, partitions), at
 
 
 def _read_list_offsets_request_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
@@ -201,19 +201,19 @@ def _read_list_offsets_request_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_list_offsets_topic_v6(data, at, room)
+        one_of_topics, at = _read_list_offsets_topic_v6(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListOffsetsRequest(replica_id, isolation_level, topics, 0), at
 
 
 def _read_list_offsets_request_v10(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
@@ -221,16 +221,16 @@ def _read_list_offsets_request_v10(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_list_offsets_topic_v6(data, at, room)
+        one_of_topics, at = _read_list_offsets_topic_v6(data, at, budget)
         topics.append(one_of_topics)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListOffsetsRequest(replica_id, isolation_level, topics, timeout_ms), at
 
 

@@ -41,7 +41,7 @@ class ListPartitionReassignmentsResponse(Structure):
 
 
 def _read_list_partition_reassignments_topics_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListPartitionReassignmentsTopics, int]:
     size = data[at] - 1
     at += 1
@@ -54,17 +54,17 @@ def _read_list_partition_reassignments_topics_v0(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListPartitionReassignmentsTopics(name, partition_indexes), at
 
 
 def _read_list_partition_reassignments_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ListPartitionReassignmentsRequest, int]:
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -73,16 +73,16 @@ def _read_list_partition_reassignments_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_list_partition_reassignments_topics_v0(data, at, room)
+            one_of_topics, at = _read_list_partition_reassignments_topics_v0(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ListPartitionReassignmentsRequest(timeout_ms, topics), at
 
 

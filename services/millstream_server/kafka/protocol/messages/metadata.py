@@ -67,7 +67,7 @@ class MetadataResponse(Structure):
 
 
 def _read_metadata_request_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -78,32 +78,32 @@ def _read_metadata_request_topic_v0(
 
 
 def _read_metadata_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
+        one_of_topics, at = _read_metadata_request_topic_v0(data, at, budget)
         topics.append(one_of_topics)
     return MetadataRequest(topics, True, False, False), at
 
 
 def _read_metadata_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v0(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -111,17 +111,17 @@ def _read_metadata_request_v1(
 
 
 def _read_metadata_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v0(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -131,17 +131,17 @@ def _read_metadata_request_v4(
 
 
 def _read_metadata_request_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v0(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -160,7 +160,7 @@ def _read_metadata_request_v8(
 
 
 def _read_metadata_request_topic_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequestTopic, int]:
     size = data[at] - 1
     at += 1
@@ -169,24 +169,24 @@ def _read_metadata_request_topic_v9(
     if size < 0 or size > wire.STRING_BYTES_MAX:
         raise wire.size_error(size)
     name = str(data[at : (at := at + size)], "utf-8")
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MetadataRequestTopic(wire.NO_UUID, name), at
 
 
 def _read_metadata_request_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v9(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v9(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -196,7 +196,7 @@ def _read_metadata_request_v9(
         include_topic_authorized_operations,
     ] = _LAYOUT_1.unpack_from(data, at)
     at += 3
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MetadataRequest(
         topics,
         allow_auto_topic_creation,
@@ -206,7 +206,7 @@ def _read_metadata_request_v9(
 
 
 def _read_metadata_request_topic_v10(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequestTopic, int]:
     [topic_id] = _LAYOUT_2.unpack_from(data, at)
     at += 16
@@ -220,24 +220,24 @@ def _read_metadata_request_topic_v10(
         name = str(data[at : (at := at + size)], "utf-8")
     else:
         name = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MetadataRequestTopic(topic_id, name), at
 
 
 def _read_metadata_request_v10(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v10(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v10(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -247,7 +247,7 @@ def _read_metadata_request_v10(
         include_topic_authorized_operations,
     ] = _LAYOUT_1.unpack_from(data, at)
     at += 3
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MetadataRequest(
         topics,
         allow_auto_topic_creation,
@@ -257,19 +257,19 @@ def _read_metadata_request_v10(
 
 
 def _read_metadata_request_v11(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[MetadataRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_metadata_request_topic_v10(data, at, room)
+            one_of_topics, at = _read_metadata_request_topic_v10(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -277,7 +277,7 @@ def _read_metadata_request_v11(
         data, at
     )
     at += 2
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return MetadataRequest(
         topics, allow_auto_topic_creation, include_topic_authorized_operations, False
     ), at

@@ -51,7 +51,7 @@ class OffsetCommitResponse(Structure):
 
 
 def _read_offset_commit_request_partition_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestPartition, int]:
     [partition_index, committed_offset] = _LAYOUT_2.unpack_from(data, at)
     at += 12
@@ -69,7 +69,7 @@ def _read_offset_commit_request_partition_v2(
 
 
 def _read_offset_commit_request_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -78,18 +78,18 @@ def _read_offset_commit_request_topic_v2(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_commit_request_partition_v2(data, at, room)
+        one_of_partitions, at = _read_offset_commit_request_partition_v2(data, at, budget)
         partitions.append(one_of_partitions)
     return OffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_offset_commit_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -107,12 +107,12 @@ def _read_offset_commit_request_v2(
     at += 8
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, room)
+        one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     return OffsetCommitRequest(
         group_id, generation_id_or_member_epoch, member_id, None, topics, retention_time_ms
@@ -120,7 +120,7 @@ def _read_offset_commit_request_v2(
 
 
 def _read_offset_commit_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -136,12 +136,12 @@ def _read_offset_commit_request_v5(
     member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, room)
+        one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     return OffsetCommitRequest(
         group_id, generation_id_or_member_epoch, member_id, None, topics, -1
@@ -149,7 +149,7 @@ def _read_offset_commit_request_v5(
 
 
 def _read_offset_commit_request_partition_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestPartition, int]:
     [partition_index, committed_offset, committed_leader_epoch] = _LAYOUT_3.unpack_from(data, at)
     at += 16
@@ -167,7 +167,7 @@ def _read_offset_commit_request_partition_v6(
 
 
 def _read_offset_commit_request_topic_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -176,18 +176,18 @@ def _read_offset_commit_request_topic_v6(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_commit_request_partition_v6(data, at, room)
+        one_of_partitions, at = _read_offset_commit_request_partition_v6(data, at, budget)
         partitions.append(one_of_partitions)
     return OffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_offset_commit_request_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -203,12 +203,12 @@ def _read_offset_commit_request_v6(
     member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, room)
+        one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, budget)
         topics.append(one_of_topics)
     return OffsetCommitRequest(
         group_id, generation_id_or_member_epoch, member_id, None, topics, -1
@@ -216,7 +216,7 @@ def _read_offset_commit_request_v6(
 
 
 def _read_offset_commit_request_v7(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -240,12 +240,12 @@ def _read_offset_commit_request_v7(
         group_instance_id = None
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, room)
+        one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, budget)
         topics.append(one_of_topics)
     return OffsetCommitRequest(
         group_id, generation_id_or_member_epoch, member_id, group_instance_id, topics, -1
@@ -253,7 +253,7 @@ def _read_offset_commit_request_v7(
 
 
 def _read_offset_commit_request_partition_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestPartition, int]:
     [partition_index, committed_offset, committed_leader_epoch] = _LAYOUT_3.unpack_from(data, at)
     at += 16
@@ -267,14 +267,14 @@ def _read_offset_commit_request_partition_v8(
         committed_metadata = str(data[at : (at := at + size)], "utf-8")
     else:
         committed_metadata = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetCommitRequestPartition(
         partition_index, committed_offset, committed_leader_epoch, committed_metadata
     ), at
 
 
 def _read_offset_commit_request_topic_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequestTopic, int]:
     size = data[at] - 1
     at += 1
@@ -287,19 +287,19 @@ def _read_offset_commit_request_topic_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_commit_request_partition_v8(data, at, room)
+        one_of_partitions, at = _read_offset_commit_request_partition_v8(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_offset_commit_request_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetCommitRequest, int]:
     size = data[at] - 1
     at += 1
@@ -331,14 +331,14 @@ def _read_offset_commit_request_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_commit_request_topic_v8(data, at, room)
+        one_of_topics, at = _read_offset_commit_request_topic_v8(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetCommitRequest(
         group_id, generation_id_or_member_epoch, member_id, group_instance_id, topics, -1
     ), at

@@ -43,7 +43,7 @@ class OffsetDeleteResponse(Structure):
 
 
 def _read_offset_delete_request_partition_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetDeleteRequestPartition, int]:
     [partition_index] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -51,7 +51,7 @@ def _read_offset_delete_request_partition_v0(
 
 
 def _read_offset_delete_request_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetDeleteRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -60,18 +60,18 @@ def _read_offset_delete_request_topic_v0(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_delete_request_partition_v0(data, at, room)
+        one_of_partitions, at = _read_offset_delete_request_partition_v0(data, at, budget)
         partitions.append(one_of_partitions)
     return OffsetDeleteRequestTopic(name, partitions), at
 
 
 def _read_offset_delete_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetDeleteRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -80,12 +80,12 @@ def _read_offset_delete_request_v0(
     group_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_delete_request_topic_v0(data, at, room)
+        one_of_topics, at = _read_offset_delete_request_topic_v0(data, at, budget)
         topics.append(one_of_topics)
     return OffsetDeleteRequest(group_id, topics), at
 

@@ -78,7 +78,7 @@ class OffsetFetchResponse(Structure):
 
 
 def _read_offset_fetch_request_topic_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -87,16 +87,16 @@ def _read_offset_fetch_request_topic_v1(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return OffsetFetchRequestTopic(name, partition_indexes), at
 
 
 def _read_offset_fetch_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -105,18 +105,18 @@ def _read_offset_fetch_request_v1(
     group_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, room)
+        one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, budget)
         topics.append(one_of_topics)
     return OffsetFetchRequest((), False, group_id, topics), at
 
 
 def _read_offset_fetch_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -126,12 +126,12 @@ def _read_offset_fetch_request_v2(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, room)
+            one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
@@ -139,7 +139,7 @@ def _read_offset_fetch_request_v2(
 
 
 def _read_offset_fetch_request_topic_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequestTopic, int]:
     size = data[at] - 1
     at += 1
@@ -152,17 +152,17 @@ def _read_offset_fetch_request_topic_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequestTopic(name, partition_indexes), at
 
 
 def _read_offset_fetch_request_v6(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     size = data[at] - 1
     at += 1
@@ -176,21 +176,21 @@ def _read_offset_fetch_request_v6(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, room)
+            one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequest((), False, group_id, topics), at
 
 
 def _read_offset_fetch_request_v7(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     size = data[at] - 1
     at += 1
@@ -204,23 +204,23 @@ def _read_offset_fetch_request_v7(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, room)
+            one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
     [require_stable] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequest((), require_stable, group_id, topics), at
 
 
 def _read_offset_fetch_request_topics_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequestTopics, int]:
     size = data[at] - 1
     at += 1
@@ -233,17 +233,17 @@ def _read_offset_fetch_request_topics_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequestTopics(name, partition_indexes), at
 
 
 def _read_offset_fetch_request_group_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequestGroup, int]:
     size = data[at] - 1
     at += 1
@@ -257,41 +257,41 @@ def _read_offset_fetch_request_group_v8(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, room)
+            one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequestGroup(group_id, None, -1, topics), at
 
 
 def _read_offset_fetch_request_v8(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups = []
     for _ in range(size):
-        one_of_groups, at = _read_offset_fetch_request_group_v8(data, at, room)
+        one_of_groups, at = _read_offset_fetch_request_group_v8(data, at, budget)
         groups.append(one_of_groups)
     [require_stable] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequest(groups, require_stable, "", ()), at
 
 
 def _read_offset_fetch_request_group_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequestGroup, int]:
     size = data[at] - 1
     at += 1
@@ -317,36 +317,36 @@ def _read_offset_fetch_request_group_v9(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        room[0] -= size
-        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-            raise wire.count_error(size, room)
+        budget[0] -= size
+        if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+            raise wire.count_error(size, budget)
         topics = []
         for _ in range(size):
-            one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, room)
+            one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, budget)
             topics.append(one_of_topics)
     else:
         topics = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequestGroup(group_id, member_id, member_epoch, topics), at
 
 
 def _read_offset_fetch_request_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetFetchRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     groups = []
     for _ in range(size):
-        one_of_groups, at = _read_offset_fetch_request_group_v9(data, at, room)
+        one_of_groups, at = _read_offset_fetch_request_group_v9(data, at, budget)
         groups.append(one_of_groups)
     [require_stable] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetFetchRequest(groups, require_stable, "", ()), at
 
 

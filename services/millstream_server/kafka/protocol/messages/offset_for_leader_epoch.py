@@ -46,7 +46,7 @@ class OffsetForLeaderEpochResponse(Structure):
 
 
 def _read_offset_for_leader_partition_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderPartition, int]:
     [partition, current_leader_epoch, leader_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 12
@@ -54,7 +54,7 @@ def _read_offset_for_leader_partition_v2(
 
 
 def _read_offset_for_leader_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -63,59 +63,59 @@ def _read_offset_for_leader_topic_v2(
     topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_for_leader_partition_v2(data, at, room)
+        one_of_partitions, at = _read_offset_for_leader_partition_v2(data, at, budget)
         partitions.append(one_of_partitions)
     return OffsetForLeaderTopic(topic, partitions), at
 
 
 def _read_offset_for_leader_epoch_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderEpochRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, room)
+        one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     return OffsetForLeaderEpochRequest(-2, topics), at
 
 
 def _read_offset_for_leader_epoch_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderEpochRequest, int]:
     [replica_id] = _LAYOUT_1.unpack_from(data, at)
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, room)
+        one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     return OffsetForLeaderEpochRequest(replica_id, topics), at
 
 
 def _read_offset_for_leader_partition_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderPartition, int]:
     [partition, current_leader_epoch, leader_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 12
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetForLeaderPartition(partition, current_leader_epoch, leader_epoch), at
 
 
 def _read_offset_for_leader_topic_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderTopic, int]:
     size = data[at] - 1
     at += 1
@@ -128,19 +128,19 @@ def _read_offset_for_leader_topic_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_offset_for_leader_partition_v4(data, at, room)
+        one_of_partitions, at = _read_offset_for_leader_partition_v4(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetForLeaderTopic(topic, partitions), at
 
 
 def _read_offset_for_leader_epoch_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[OffsetForLeaderEpochRequest, int]:
     [replica_id] = _LAYOUT_1.unpack_from(data, at)
     at += 4
@@ -148,14 +148,14 @@ def _read_offset_for_leader_epoch_request_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_offset_for_leader_topic_v4(data, at, room)
+        one_of_topics, at = _read_offset_for_leader_topic_v4(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return OffsetForLeaderEpochRequest(replica_id, topics), at
 
 

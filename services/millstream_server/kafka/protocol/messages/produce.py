@@ -74,7 +74,7 @@ class ProduceResponse(Structure):
 
 
 def _read_partition_produce_data_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[PartitionProduceData, int]:
     [index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
@@ -90,7 +90,7 @@ def _read_partition_produce_data_v3(
 
 
 def _read_topic_produce_data_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicProduceData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -99,18 +99,18 @@ def _read_topic_produce_data_v3(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_data = []
     for _ in range(size):
-        one_of_partition_data, at = _read_partition_produce_data_v3(data, at, room)
+        one_of_partition_data, at = _read_partition_produce_data_v3(data, at, budget)
         partition_data.append(one_of_partition_data)
     return TopicProduceData(wire.NO_UUID, partition_data, name), at
 
 
 def _read_produce_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ProduceRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -124,18 +124,18 @@ def _read_produce_request_v3(
     at += 6
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topic_data = []
     for _ in range(size):
-        one_of_topic_data, at = _read_topic_produce_data_v3(data, at, room)
+        one_of_topic_data, at = _read_topic_produce_data_v3(data, at, budget)
         topic_data.append(one_of_topic_data)
     return ProduceRequest(transactional_id, acks, timeout_ms, topic_data), at
 
 
 def _read_partition_produce_data_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[PartitionProduceData, int]:
     [index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
@@ -149,12 +149,12 @@ def _read_partition_produce_data_v9(
         records = data[at : (at := at + size)]
     else:
         records = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return PartitionProduceData(index, records), at
 
 
 def _read_topic_produce_data_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicProduceData, int]:
     size = data[at] - 1
     at += 1
@@ -167,19 +167,19 @@ def _read_topic_produce_data_v9(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_data = []
     for _ in range(size):
-        one_of_partition_data, at = _read_partition_produce_data_v9(data, at, room)
+        one_of_partition_data, at = _read_partition_produce_data_v9(data, at, budget)
         partition_data.append(one_of_partition_data)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicProduceData(wire.NO_UUID, partition_data, name), at
 
 
 def _read_produce_request_v9(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ProduceRequest, int]:
     size = data[at] - 1
     at += 1
@@ -197,19 +197,19 @@ def _read_produce_request_v9(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topic_data = []
     for _ in range(size):
-        one_of_topic_data, at = _read_topic_produce_data_v9(data, at, room)
+        one_of_topic_data, at = _read_topic_produce_data_v9(data, at, budget)
         topic_data.append(one_of_topic_data)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ProduceRequest(transactional_id, acks, timeout_ms, topic_data), at
 
 
 def _read_topic_produce_data_v13(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TopicProduceData, int]:
     [topic_id] = _LAYOUT_2.unpack_from(data, at)
     at += 16
@@ -217,19 +217,19 @@ def _read_topic_produce_data_v13(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_data = []
     for _ in range(size):
-        one_of_partition_data, at = _read_partition_produce_data_v9(data, at, room)
+        one_of_partition_data, at = _read_partition_produce_data_v9(data, at, budget)
         partition_data.append(one_of_partition_data)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TopicProduceData(topic_id, partition_data, ""), at
 
 
 def _read_produce_request_v13(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[ProduceRequest, int]:
     size = data[at] - 1
     at += 1
@@ -247,14 +247,14 @@ def _read_produce_request_v13(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topic_data = []
     for _ in range(size):
-        one_of_topic_data, at = _read_topic_produce_data_v13(data, at, room)
+        one_of_topic_data, at = _read_topic_produce_data_v13(data, at, budget)
         topic_data.append(one_of_topic_data)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return ProduceRequest(transactional_id, acks, timeout_ms, topic_data), at
 
 

@@ -22,7 +22,7 @@ class SaslAuthenticateResponse(Structure):
 
 
 def _read_sasl_authenticate_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SaslAuthenticateRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
@@ -33,7 +33,7 @@ def _read_sasl_authenticate_request_v0(
 
 
 def _read_sasl_authenticate_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SaslAuthenticateRequest, int]:
     size = data[at] - 1
     at += 1
@@ -42,7 +42,7 @@ def _read_sasl_authenticate_request_v2(
     if size < 0:
         raise wire.size_error(size)
     auth_bytes = bytes(data[at : (at := at + size)])
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return SaslAuthenticateRequest(auth_bytes), at
 
 

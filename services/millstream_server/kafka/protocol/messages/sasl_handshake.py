@@ -20,7 +20,7 @@ class SaslHandshakeResponse(Structure):
 
 
 def _read_sasl_handshake_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SaslHandshakeRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2

@@ -36,7 +36,7 @@ class SyncGroupRequest(Structure):
 
 
 def _read_sync_group_request_assignment_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequestAssignment, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -52,7 +52,7 @@ def _read_sync_group_request_assignment_v0(
 
 
 def _read_sync_group_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -68,18 +68,18 @@ def _read_sync_group_request_v0(
     member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, room)
+        one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, budget)
         assignments.append(one_of_assignments)
     return SyncGroupRequest(group_id, generation_id, member_id, None, None, None, assignments), at
 
 
 def _read_sync_group_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -103,12 +103,12 @@ def _read_sync_group_request_v3(
         group_instance_id = None
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, room)
+        one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, budget)
         assignments.append(one_of_assignments)
     return SyncGroupRequest(
         group_id, generation_id, member_id, group_instance_id, None, None, assignments
@@ -116,7 +116,7 @@ def _read_sync_group_request_v3(
 
 
 def _read_sync_group_request_assignment_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequestAssignment, int]:
     size = data[at] - 1
     at += 1
@@ -132,12 +132,12 @@ def _read_sync_group_request_assignment_v4(
     if size < 0:
         raise wire.size_error(size)
     assignment = bytes(data[at : (at := at + size)])
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return SyncGroupRequestAssignment(member_id, assignment), at
 
 
 def _read_sync_group_request_v4(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -169,21 +169,21 @@ def _read_sync_group_request_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, room)
+        one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, budget)
         assignments.append(one_of_assignments)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return SyncGroupRequest(
         group_id, generation_id, member_id, group_instance_id, None, None, assignments
     ), at
 
 
 def _read_sync_group_request_v5(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[SyncGroupRequest, int]:
     size = data[at] - 1
     at += 1
@@ -235,14 +235,14 @@ def _read_sync_group_request_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     assignments = []
     for _ in range(size):
-        one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, room)
+        one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, budget)
         assignments.append(one_of_assignments)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return SyncGroupRequest(
         group_id,
         generation_id,

@@ -54,7 +54,7 @@ class TxnOffsetCommitResponse(Structure):
 
 
 def _read_txn_offset_commit_request_partition_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestPartition, int]:
     [partition_index, committed_offset] = _LAYOUT_1.unpack_from(data, at)
     at += 12
@@ -72,7 +72,7 @@ def _read_txn_offset_commit_request_partition_v0(
 
 
 def _read_txn_offset_commit_request_topic_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -81,18 +81,18 @@ def _read_txn_offset_commit_request_topic_v0(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_txn_offset_commit_request_partition_v0(data, at, room)
+        one_of_partitions, at = _read_txn_offset_commit_request_partition_v0(data, at, budget)
         partitions.append(one_of_partitions)
     return TxnOffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_txn_offset_commit_request_v0(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -108,12 +108,12 @@ def _read_txn_offset_commit_request_v0(
     at += 10
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_txn_offset_commit_request_topic_v0(data, at, room)
+        one_of_topics, at = _read_txn_offset_commit_request_topic_v0(data, at, budget)
         topics.append(one_of_topics)
     return TxnOffsetCommitRequest(
         transactional_id, group_id, producer_id, producer_epoch, -1, "", None, topics
@@ -121,7 +121,7 @@ def _read_txn_offset_commit_request_v0(
 
 
 def _read_txn_offset_commit_request_partition_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestPartition, int]:
     [partition_index, committed_offset, committed_leader_epoch] = _LAYOUT_2.unpack_from(data, at)
     at += 16
@@ -139,7 +139,7 @@ def _read_txn_offset_commit_request_partition_v2(
 
 
 def _read_txn_offset_commit_request_topic_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -148,18 +148,18 @@ def _read_txn_offset_commit_request_topic_v2(
     name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_txn_offset_commit_request_partition_v2(data, at, room)
+        one_of_partitions, at = _read_txn_offset_commit_request_partition_v2(data, at, budget)
         partitions.append(one_of_partitions)
     return TxnOffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_txn_offset_commit_request_v2(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
@@ -175,12 +175,12 @@ def _read_txn_offset_commit_request_v2(
     at += 10
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_txn_offset_commit_request_topic_v2(data, at, room)
+        one_of_topics, at = _read_txn_offset_commit_request_topic_v2(data, at, budget)
         topics.append(one_of_topics)
     return TxnOffsetCommitRequest(
         transactional_id, group_id, producer_id, producer_epoch, -1, "", None, topics
@@ -188,7 +188,7 @@ def _read_txn_offset_commit_request_v2(
 
 
 def _read_txn_offset_commit_request_partition_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestPartition, int]:
     [partition_index, committed_offset, committed_leader_epoch] = _LAYOUT_2.unpack_from(data, at)
     at += 16
@@ -202,14 +202,14 @@ def _read_txn_offset_commit_request_partition_v3(
         committed_metadata = str(data[at : (at := at + size)], "utf-8")
     else:
         committed_metadata = None
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TxnOffsetCommitRequestPartition(
         partition_index, committed_offset, committed_leader_epoch, committed_metadata
     ), at
 
 
 def _read_txn_offset_commit_request_topic_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequestTopic, int]:
     size = data[at] - 1
     at += 1
@@ -222,19 +222,19 @@ def _read_txn_offset_commit_request_topic_v3(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partitions = []
     for _ in range(size):
-        one_of_partitions, at = _read_txn_offset_commit_request_partition_v3(data, at, room)
+        one_of_partitions, at = _read_txn_offset_commit_request_partition_v3(data, at, budget)
         partitions.append(one_of_partitions)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TxnOffsetCommitRequestTopic(name, partitions), at
 
 
 def _read_txn_offset_commit_request_v3(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[TxnOffsetCommitRequest, int]:
     size = data[at] - 1
     at += 1
@@ -273,14 +273,14 @@ def _read_txn_offset_commit_request_v3(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_txn_offset_commit_request_topic_v3(data, at, room)
+        one_of_topics, at = _read_txn_offset_commit_request_topic_v3(data, at, budget)
         topics.append(one_of_topics)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return TxnOffsetCommitRequest(
         transactional_id,
         group_id,

@@ -50,7 +50,7 @@ class WriteTxnMarkersResponse(Structure):
 
 
 def _read_writable_txn_marker_topic_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[WritableTxnMarkerTopic, int]:
     size = data[at] - 1
     at += 1
@@ -63,17 +63,17 @@ def _read_writable_txn_marker_topic_v1(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return WritableTxnMarkerTopic(name, partition_indexes), at
 
 
 def _read_writable_txn_marker_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[WritableTxnMarker, int]:
     [producer_id, producer_epoch, transaction_result] = _LAYOUT_0.unpack_from(data, at)
     at += 11
@@ -81,36 +81,36 @@ def _read_writable_txn_marker_v1(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     topics = []
     for _ in range(size):
-        one_of_topics, at = _read_writable_txn_marker_topic_v1(data, at, room)
+        one_of_topics, at = _read_writable_txn_marker_topic_v1(data, at, budget)
         topics.append(one_of_topics)
     [coordinator_epoch] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return WritableTxnMarker(
         producer_id, producer_epoch, transaction_result, topics, coordinator_epoch
     ), at
 
 
 def _read_write_txn_markers_request_v1(
-    data: memoryview, at: int, room: wire.Room
+    data: memoryview, at: int, budget: wire.Budget
 ) -> tuple[WriteTxnMarkersRequest, int]:
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    room[0] -= size
-    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
-        raise wire.count_error(size, room)
+    budget[0] -= size
+    if budget[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
+        raise wire.count_error(size, budget)
     markers = []
     for _ in range(size):
-        one_of_markers, at = _read_writable_txn_marker_v1(data, at, room)
+        one_of_markers, at = _read_writable_txn_marker_v1(data, at, budget)
         markers.append(one_of_markers)
-    at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
+    at = wire.skip_tagged_fields(data, at, budget) if data[at] else at + 1
     return WriteTxnMarkersRequest(markers), at
 
 

@@ -6,16 +6,16 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.disk import Disk, DiskRoom
+from millstream_server.broker.replicas.disk import Disk, DiskSpace
 
 GIB = 1 << 30
 
 
-def room() -> DiskRoom:
-    return DiskRoom(reserve_bytes=1000, retry_ms=100)
+def room() -> DiskSpace:
+    return DiskSpace(reserve_bytes=1000, retry_ms=100)
 
 
-def refused(subject: DiskRoom, now_ms: int = 0, *, essential: bool = False) -> bool:
+def refused(subject: DiskSpace, now_ms: int = 0, *, essential: bool = False) -> bool:
     try:
         subject.check(now_ms, essential=essential)
     except ServiceError as refusal:
@@ -60,9 +60,9 @@ def test_the_usage_is_looked_at_after_so_many_bytes(pieces: tuple[int, ...]) -> 
     )
     for piece in pieces:
         assert not asked
-        disk.take_room(piece, essential=False)
+        disk.reserve_space(piece, essential=False)
     asked.pop()((GIB, GIB), None)
-    disk.take_room(499, essential=False)
+    disk.reserve_space(499, essential=False)
     assert not asked
 
 

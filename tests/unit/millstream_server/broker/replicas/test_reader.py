@@ -34,7 +34,7 @@ ALLOWED_FUNCTIONS = {
         "append_marker",
     },
     # These functions fill in the response field that reports the high watermark.
-    "broker/replicas/push_queue.py": {"progress_unknown", "tell_progress"},
+    "broker/replicas/push_queue.py": {"progress_unknown", "take_progress"},
     "broker/fetch/fetch_stream.py": {"_send_error"},
     "kafka/partitions/fetching.py": {"_set_offsets"},
     "broker/monitoring/own_usage.py": {"_describe"},

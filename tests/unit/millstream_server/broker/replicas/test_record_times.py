@@ -4,7 +4,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.record_times import doubt_times
+from millstream_server.broker.replicas.record_times import timestamp_warning
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.storage import make_batch
 
@@ -24,14 +24,14 @@ NOW = 1_790_000_000_000
         (0, "seconds"),
     ],
 )
-def test_what_is_odd_is_named(time_ms: int, doubt: str) -> None:
-    said = doubt_times([make_batch(timestamp_ms=time_ms)], NOW, 7 * DAY)
-    assert doubt in said
-    assert bool(said) == bool(doubt)
+def test_what_is_odd_is_named(time_ms: int, expected: str) -> None:
+    said = timestamp_warning([make_batch(timestamp_ms=time_ms)], NOW, 7 * DAY)
+    assert expected in said
+    assert bool(said) == bool(expected)
 
 
 def test_no_record_is_too_old_for_a_topic_that_keeps_all() -> None:
-    assert not doubt_times([make_batch(timestamp_ms=NOW - 9000 * DAY)], NOW, -1)
+    assert not timestamp_warning([make_batch(timestamp_ms=NOW - 9000 * DAY)], NOW, -1)
 
 
 async def test_the_broker_warns_once_a_partition(broker: BrokerNode) -> None:

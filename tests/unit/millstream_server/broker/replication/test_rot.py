@@ -146,14 +146,14 @@ async def test_clients_are_asked_to_wait_from_the_operators_order_until_the_log_
     assert await refusals(node, 2) == await refusals(node, None) == {"LOG_DAMAGED"}
     # The clients learned of the operator's election from another node, before this node did.
     assert await refusals(node, 3) == {"LEADER_NOT_AVAILABLE"}
-    begun, may_end, cut = threading.Event(), threading.Event(), LogDirectory.cut_damaged_log
+    begun, may_end, cut = threading.Event(), threading.Event(), LogDirectory.truncate_corrupt_log
 
     def cut_slowly(*arguments: Any) -> Any:
         begun.set()
         may_end.wait()
         return cut(*arguments)
 
-    monkeypatch.setattr(LogDirectory, "cut_damaged_log", cut_slowly)
+    monkeypatch.setattr(LogDirectory, "truncate_corrupt_log", cut_slowly)
     node.metadata.change_partition(
         "logs", 0, isr=(1,), damaged=(), leader_id=1, leader_epoch=3, recovering=True, min_isr=1
     )

@@ -329,7 +329,7 @@ async def test_a_port_that_stops_answers_what_has_begun(open_port):
     port = open_port()
     reader = await port.send(held(1, 2))
     [exchange] = await port.begun(1)
-    exchange.on_hurried = lambda: answer(exchange)
+    exchange.on_next_waiting = lambda: answer(exchange)
     await port.server.stop(60)
     assert (await response(reader))[0] == 1
     assert await closed(reader)

@@ -11,7 +11,7 @@ from millstream_server.kafka.port.server import KafkaServer
 from millstream_server.kafka.protocol.denials import nothing_to_deny
 from millstream_server.kafka.protocol.messages import end_txn, heartbeat
 from millstream_server.kafka.protocol.route import Route
-from millstream_server.kafka.transactions.pipelining import Overtaking
+from millstream_server.kafka.transactions.pipelining import PipelinedRoutes
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from tests.fakes.kafka_client import KafkaClient
@@ -38,7 +38,7 @@ async def test_a_heartbeat_overtakes_a_transactional_request_but_another_one_doe
     server = KafkaServer(
         "127.0.0.1:0", Limits(1 << 20, 100, 600_000), TimeBudget(), tls=None, on_refused=print
     )
-    ends = Overtaking().allowed_for(Route(end_txn.API, end, *rest))
+    ends = PipelinedRoutes().adapt(Route(end_txn.API, end, *rest))
     server.start([ends, by_tasks(Route(heartbeat.API, beat, *rest))])
     try:
         with KafkaClient(f"127.0.0.1:{server.port}") as client:
