@@ -239,7 +239,7 @@ class PartitionState(_EncodedState, frozen=True):
 
         Replicas that a reassignment adds count only if it removes none and the partition already
         has the min.insync.replicas of its target. That is the state of a partition that was created
-        while one of its brokers was down (see ``decide_topics.py``)."""
+        while one of its brokers was down (see ``decisions/topics.py``)."""
         move = self.reassignment
         if move is not None and move.min_isr == self.min_isr and not self.removing:
             return move.target

@@ -5,7 +5,7 @@ topic its partitions, so that writing a snapshot only joins bytes. This works be
 fields may be anywhere in a Protobuf message.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any
 
 from google.protobuf.message import DecodeError
@@ -380,8 +380,3 @@ def image_chunks(data: bytes, chunk_bytes_max: int) -> Iterable[bytes]:
         yield b""
     for start in range(0, len(data), chunk_bytes_max):
         yield data[start : start + chunk_bytes_max]
-
-
-def sorted_configs(configs: Mapping[str, str]) -> dict[str, str]:
-    """The configuration in the order in which it is stored."""
-    return {key: configs[key] for key in sorted(configs)}

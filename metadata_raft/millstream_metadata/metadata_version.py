@@ -1,7 +1,7 @@
 """The metadata version: the feature gate for metadata commands and stored formats (KIP-778).
 
 ``image.metadata_version`` names the newest commands and formats that the cluster may use. It never
-decreases. ``decide_version.py`` decides when the controller raises it.
+decreases. ``decisions/version.py`` decides when the controller raises it.
 
 - Version 1 (releases 0.1.0 and 0.2.0) is the initial version.
 - Version 2 (release 0.3.0) adds ``RaiseMetadataVersion``, the supported version in

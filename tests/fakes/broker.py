@@ -42,14 +42,6 @@ class Fault:
     retry_after_ms: int = 0
 
 
-class StatusError(Exception):
-    """Fails a unary call with a reason from the error table."""
-
-    def __init__(self, reason: str, message: str = "") -> None:
-        super().__init__(message)
-        self.reason = reason
-
-
 def abort(context: grpc.ServicerContext, reason: str, message: str = "") -> Any:
     """Fail a call as the real services do, with a rich status that contains ErrorInfo."""
     status = status_pb2.Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0], message=message)

@@ -1,7 +1,7 @@
 """One metadata node's part in Raft, on PySyncObj. In this file, "the library" is PySyncObj."""
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, NoReturn
 
 from millstream_raft.adapter.journal import PySyncObjJournal
@@ -21,7 +21,6 @@ from millstream_raft.membership.members import (
 from millstream_raft.protocol.membership_history import MembershipHistory
 from millstream_raft.protocol.message_filter import MessageFilter, NodeView
 from millstream_raft.protocol.non_voting import NonVotingPeriod, shows_loss
-from millstream_raft.protocol.resignation import resignation_messages
 from millstream_raft.protocol.timeout_extension import TimeoutExtension
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
@@ -255,7 +254,7 @@ class RaftCore:
 
     def _announce_resignation(self) -> None:
         successors = self._connected & self.membership.voters.keys() if self.leads else set()
-        for peer, message in resignation_messages(
+        for peer, message in _resignation_messages(
             {voter_id: self.peer(voter_id)[1] for voter_id in successors}
         ):
             self._send_message(peer, message)
@@ -459,3 +458,22 @@ class RaftCore:
 
     def _enter(self) -> None:
         enter_environment(self._clock, self._random)
+
+
+def _resignation_messages(match_indexes: Mapping[int, int]) -> list[tuple[int, LeaderLeaves]]:
+    """Return the messages that a stopping leader sends to the connected voters, in their order.
+    ``match_indexes`` maps each voter to the index up to which its log is known to match the
+    leader's.
+
+    The voter with the most entries starts an election immediately. The other voters are notified
+    first, so that they can vote for it without delay. A lost message costs only an election
+    timeout. Starting an election or voting early is always safe, so the receivers need not verify
+    the leader's message.
+    """
+    if not match_indexes:
+        return []
+    successor = max(match_indexes, key=lambda voter: (match_indexes[voter], -voter))
+    others = [
+        (voter, LeaderLeaves(stand=False)) for voter in sorted(match_indexes) if voter != successor
+    ]
+    return [*others, (successor, LeaderLeaves(stand=True))]

@@ -1,6 +1,6 @@
 """The only module that imports PySyncObj. It replaces parts of it while the process runs.
 
-The installed package is not modified. The modules named ``pysyncobj_*`` replace, call or
+The installed package is not modified. The other modules of this folder replace, call or
 read these names. They are private, and only version 0.3.17 is known to have them in this form, so
 ``check_version`` checks them at import:
 

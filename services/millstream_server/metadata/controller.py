@@ -25,7 +25,6 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.metrics import MetadataMetrics
-from millstream_server.metadata.producer_ids import draw_producer_id_base
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.system.interfaces import Clock
@@ -288,7 +287,7 @@ class Controller:
         if not self._consensus.is_leader or self.image.controller_epoch != epoch:
             return False
         self._epoch = epoch
-        self._producer_id_base = draw_producer_id_base(self._random)
+        self._producer_id_base = _draw_producer_id_base(self._random)
         _log.info("became the active controller", controller_epoch=epoch)
         for callback in self._on_activity:
             callback(True)
@@ -311,3 +310,22 @@ def _current_task() -> asyncio.Task[Any] | None:
         return asyncio.current_task()
     except RuntimeError:
         return None
+
+
+def _draw_producer_id_base(generator: random.Random) -> int:
+    """The number that a newly active controller adds to the producer id counter. It keeps ids
+    unique when the metadata is restored from a backup or emptied.
+
+    The replicated counter alone would go back in a restore, while producers that hold later ids
+    keep running. Brokers would then drop one producer's records as duplicates of another's. A
+    controller therefore adds a random base to the counter, and draws a new base whenever it becomes
+    active::
+
+        id = (30 random bits, not all zero) * 2^32 + counter
+
+    The counter keeps the first 2^32 ids of one history distinct. Two histories repeat an id only if
+    they draw the same base, with a probability of 2^-30. The base is not replicated, so voters of
+    every release compute the same image. Coordinator shards and older controllers use the plain
+    counter, which is below every base. Ids fit into Kafka's signed 64-bit field.
+    """
+    return generator.randrange(1, 1 << 30) << 32

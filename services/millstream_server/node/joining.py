@@ -1,6 +1,6 @@
 """Admits a metadata node that first starts when the other voters already have a log.
 
-The node may join if it has never taken part before; ``millstream_raft/late_voter.py`` explains why
+The node may join if it has never taken part before; Raft's ``joining/late_voter.py`` explains why
 that is safe. A node that lost its disk is rejected.
 """
 

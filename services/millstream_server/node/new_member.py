@@ -1,7 +1,7 @@
 """``millstream format --join``: formats the folder of a metadata node that will be added to a
 running quorum. The folder may already hold the logs of a broker.
 
-This changes nothing in the cluster. ``millstream_raft/new_member.py`` explains the state in
+This changes nothing in the cluster. Raft's ``joining/new_member.py`` explains the state in
 which the node starts.
 """
 

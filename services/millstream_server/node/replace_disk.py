@@ -2,7 +2,7 @@
 its disk.
 
 This works only while every other metadata node is running and has all committed entries, so that
-nothing depends on the lost disk. ``millstream_raft/disk_recovery.py`` explains why that is enough.
+nothing depends on the lost disk. Raft's ``joining/disk_recovery.py`` explains why that is enough.
 """
 
 import asyncio

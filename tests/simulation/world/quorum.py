@@ -6,7 +6,6 @@ these faults: two apparent leaders, late commits of a deposed leader's entries, 
 both committed and dropped entries, lagging voters, elections, and loss of the majority.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 from typing import Protocol
@@ -191,6 +190,3 @@ class Quorum:
     def count(self, what: str) -> None:
         """Count a fault of the model."""
         self._count(what)
-
-
-QuorumFactory = Callable[[], Quorum]

@@ -3,7 +3,7 @@ describes it."""
 
 from collections.abc import Callable, Sequence
 
-from tests.simulation.world.plan import Fault, Plan
+from tests.simulation.world.plan import Plan
 from tests.simulation.world.schedule import Report
 
 PLAYS_MAX = 60
@@ -57,8 +57,3 @@ def tell(plan: Plan, report: Report) -> str:
 
 def _told(story: Sequence[str]) -> list[str]:
     return list(story[-30:])
-
-
-def faults_text(faults: Sequence[Fault]) -> str:
-    """Format the faults, one per line."""
-    return "\n".join(str(fault) for fault in faults)

@@ -9,7 +9,7 @@ from millstream_server.runtime.network.node_name import named_node
 from millstream_server.runtime.network.node_secret import NodeSecret
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
 from millstream_server.runtime.transport.peers import identity_of
-from millstream_server.security.authentication.header import parse_authorization
+from millstream_server.security.authentication.authenticator import parse_authorization
 from millstream_server.security.authentication.scram_exchange import ScramExchange
 from millstream_server.security.authentication.tokens import hash_of, token_id_of
 

@@ -12,9 +12,6 @@ from dataclasses import dataclass
 from millstream._errors import LeaderNotAvailableError, UnknownPartitionError, UnknownTopicError
 from millstream.v1 import metadata_service_pb2 as pb
 
-_BROKER = pb.NODE_ROLE_BROKER
-_COORDINATOR = pb.NODE_ROLE_COORDINATOR
-
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:

@@ -46,7 +46,6 @@ _PRODUCER = struct.Struct("<BIBIBIBqBqBQBIBI")
 _HEADER_CRC = struct.Struct("<BI")
 _SYNCED_END = struct.Struct("<BQ")
 _TAGS = (0x0D, 0x11, 0x19, 0x25, 0x29, 0x35, 0x3D, 0x45, 0x4D, 0x51, 0x59, 0x61, 0x6D, 0x75, 0x7A)
-_CRC_FIELD = slice(BROKER_BYTES - 4, BROKER_BYTES)
 # Creates a named tuple without running its constructor, which is written in Python.
 _named = tuple.__new__
 assert _VALUES.size == HEADER_BYTES

@@ -57,7 +57,6 @@ RawProduceRequest = _raw("ProduceRequest")
 RawProducePartition = _raw("ProducePartition")
 RawFetchResponse = _raw("FetchResponse")
 RawFetchedPartition = _raw("FetchedPartition")
-RawSegment = _raw("Segment")
 
 
 def encode_varint(value: int) -> bytes:

@@ -8,14 +8,13 @@ which preserves their order (invariant 20, offsets).
 from collections.abc import Sequence
 from functools import partial
 
-from millstream.record import CODEC_NUMBERS
-from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL
+from millstream.record import CODEC_NUMBERS, build_batch, compress, decompress, parse_header
+from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_TRANSACTIONAL, CODEC_MASK
 from millstream.record.compression import NONE
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
-from millstream_server.broker.produce.recoding import with_codec
 from millstream_server.broker.produce.validation import (
     any_slow_to_check,
     check_headers,
@@ -103,7 +102,7 @@ class Appender:
                 checked = kafka_intake.checked(batches, record_bytes_max, codec)
             else:
                 check_payloads(batches, record_bytes_max)
-                checked = batches if codec is None else with_codec(batches, codec)
+                checked = batches if codec is None else _with_codec(batches, codec)
             if bounds is not None:
                 check_times(checked, bounds, now_ms)
             return checked
@@ -195,3 +194,27 @@ class Appender:
         stages["queue"].observe(begin_s - append.received_at_s)
         replica.append(append)
         stages["append"].observe(self._context.loop_time() - begin_s)
+
+
+def _with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBatch]:
+    """Return the batches compressed with ``codec``. Their payloads must already be validated.
+
+    This is slow, so callers run it on a thread.
+    """
+    return [batch if batch.header.codec == codec else _recoded(batch, codec) for batch in batches]
+
+
+def _recoded(batch: IncomingBatch, codec: int) -> IncomingBatch:
+    data, header = batch.data, batch.header
+    payload = decompress(header.codec, data[header.payload_start :])
+    recoded = build_batch(
+        compress(codec, payload),
+        record_count=header.record_count,
+        base_timestamp_ms=header.base_timestamp_ms,
+        max_timestamp_ms=header.max_timestamp_ms,
+        attributes=header.attributes & ~CODEC_MASK | codec,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+    )
+    return IncomingBatch(recoded, parse_header(recoded))

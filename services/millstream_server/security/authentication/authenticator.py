@@ -1,6 +1,7 @@
 """Turns the credentials of a client into a ``Login``, for all protocols."""
 
 import hmac
+from base64 import b64decode
 from typing import TYPE_CHECKING
 
 from millstream_metadata.security.principals import ADMIN_NAME
@@ -11,7 +12,6 @@ from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.rpc.callers import Caller, Login
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.audit import SecurityAudit
-from millstream_server.security.authentication.header import parse_authorization
 from millstream_server.security.authentication.login_limiter import (
     LIMITED,
     Attempt,
@@ -186,3 +186,20 @@ def _kind_of(token: str) -> Kind:
     if is_jwt(token):
         return Kind.JWT
     return Kind.API_TOKEN if token_id_of(token) else Kind.OTHER_TOKEN
+
+
+def parse_authorization(header: str) -> tuple[str | None, str]:
+    """Return the user name and the password of Basic credentials (RFC 7617), or None and a Bearer
+    token. Raises ValueError, with a message that never quotes the header."""
+    scheme, _, value = header.partition(" ")
+    if scheme.lower() == "bearer":
+        return None, value.strip()
+    if scheme.lower() != "basic":
+        raise ValueError("the authorization header must begin with 'Bearer ' or 'Basic '")
+    try:
+        user, password = b64decode(value.strip(), validate=True).decode().split(":", 1)
+    except ValueError:
+        raise ValueError(
+            "Basic credentials must be USER:PASSWORD in UTF-8, encoded with Base64"
+        ) from None
+    return user, password

@@ -18,7 +18,7 @@ from millstream_raft.network.raft_codec import MalformedMessage, check_command
 from millstream_raft.raft_config import RaftConfig
 from tests.fakes.raft_cluster import Cluster, LayeredNode, NodeStopped
 
-SOURCES = sorted(Path(millstream_raft.__file__).parent.glob("*.py"))
+SOURCES = sorted(Path(millstream_raft.__file__).parent.rglob("*.py"))
 #: All released packages: the SDK reads data from brokers, and the services from anybody.
 SHIPPED = sorted(
     path
@@ -77,7 +77,7 @@ def test_only_one_module_imports_pysyncobj():
         for path in SOURCES
         if any("pysyncobj" in name.split(".") for name in imported(path))
     ]
-    assert importers == ["pysyncobj_patches.py"]
+    assert importers == ["patches.py"]
 
 
 def test_only_known_functions_of_pysyncobj_pickle():

@@ -34,7 +34,6 @@ from millstream_server.coordinator.groups.state.changes import (
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import TRANSITIONS, Group, GroupState
-from millstream_server.coordinator.groups.state.illegal_state import IllegalState
 from millstream_server.coordinator.groups.state.records import (
     CurrentAssignment,
     CurrentAssignmentRecord,
@@ -57,6 +56,10 @@ _log = structlog.get_logger()
 # The number of changes in a group's history, and the number of topic names in each change.
 _CHANGES_KEPT = 50
 _TOPICS_PER_CHANGE = 20
+
+
+class IllegalState(AssertionError):
+    """A bug: a change would violate an invariant. Nothing was changed."""
 
 
 class RebalanceObserver(Protocol):
