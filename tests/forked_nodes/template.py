@@ -27,7 +27,7 @@ _MODULES = (
     "broker.app",
     "coordinator.app",
     "metadata.app",
-    "cluster.group_front",
+    "cluster.groups.group_front",
     "kafka.routes",
     "kafka.port.server",
 )
