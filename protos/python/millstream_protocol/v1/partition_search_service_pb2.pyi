@@ -189,6 +189,7 @@ class SearchSpanRequest(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     HIGHLIGHT_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
+    INTERPRET_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -214,6 +215,8 @@ class SearchSpanRequest(_message.Message):
     text: _builtins.bool
     """As in `SearchRequest`."""
     highlight: _builtins.bool
+    """As in `SearchRequest`."""
+    interpret: _builtins.bool
     """As in `SearchRequest`."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
@@ -241,10 +244,11 @@ class SearchSpanRequest(_message.Message):
         text: _builtins.bool = ...,
         highlight: _builtins.bool = ...,
         count: _search_service_pb2.SearchCounting | None = ...,
+        interpret: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "newest_first", b"newest_first", "partition", b"partition", "query", b"query", "since_ms", b"since_ms", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "query", b"query", "since_ms", b"since_ms", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
