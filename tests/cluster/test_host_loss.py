@@ -77,7 +77,7 @@ def test_writes_continue_and_new_partitions_stay_spread_while_a_host_is_down(
 
 
 def test_the_settings_of_a_second_broker_in_the_manual_are_valid(tmp_path: Path) -> None:
-    (example,) = examples(ROOT / "docs/sizing.md")
+    (example,) = examples(ROOT / "docs/operating/sizing.md")
     path = tmp_path / str(example.output)
     path.write_text(example.code)
     config = load_config(str(path), {}, {}).config

@@ -1,4 +1,4 @@
-"""The disk of a metadata node is lost, and is replaced as ``docs/troubleshooting.md`` describes."""
+"""The lost disk of a metadata node is replaced as in docs/operating/troubleshooting.md."""
 
 import re
 import shutil
@@ -25,7 +25,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs/troubleshooting.md"
+PAGE = Path(__file__).parents[2] / "docs/operating/troubleshooting.md"
 TIMEOUT_S = 60.0
 ATTEMPTS = 5
 NOTICED_S = 20.0

@@ -109,8 +109,9 @@ def test_the_topics_of_a_single_node_become_as_durable_as_new_ones(
     terminal = Terminal(tmp_path, environment)
     with Writer(grown, pause_s=0.02) as writer:
         writer.wait_for_more(100)
-        for example in examples(ROOT / "docs/replicas.md"):
-            terminal.check(example)
+        for example in examples(ROOT / "docs/operating/changing-a-cluster.md"):
+            if example.heading == "Raising the replication factor":
+                terminal.check(example)
         writer.wait_for_more(100)
     check_nothing_lost(grown, writer)
 

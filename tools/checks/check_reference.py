@@ -2,12 +2,13 @@
 
 import sys
 
-from tools.generators.reference import DOCS, pages
+from tests.repository import ROOT
+from tools.generators.reference.__main__ import pages
 
 
 def main() -> int:
     stale = [
-        str(path.relative_to(DOCS.parent))
+        str(path.relative_to(ROOT))
         for path, text in pages().items()
         if not path.exists() or path.read_text(encoding="utf-8") != text
     ]

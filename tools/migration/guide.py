@@ -16,7 +16,7 @@ from tools.migration.cluster import Cluster
 from tools.migration.content import TOPICS
 from tools.migration.waiting import TIMEOUT_S, MigrationError
 
-PAGE = ROOT / "docs/migrating-from-kafka.md"
+PAGE = ROOT / "docs/operating/migrating.md"
 # The section whose commands only set example values for the variables, and are not run.
 VARIABLES = "Before you start"
 _LOG_LINES_SHOWN = 40

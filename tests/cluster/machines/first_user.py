@@ -1,4 +1,4 @@
-"""Follows the example with a secured outside listener in docs/listeners.md.
+"""Follows the example with a secured outside listener in docs/operating/networking.md.
 
 Usage: python -m tests.cluster.machines.first_user FOLDER
 """
@@ -21,7 +21,7 @@ def main(folder: Path) -> None:
     machines = Machines(folder, {})
     *setup, serve, create_user, settings, use = (
         replace(one, code=re.sub(r"node-1\.(internal|example\.org)", NODE, one.code))
-        for one in examples(ROOT / "docs/listeners.md")
+        for one in examples(ROOT / "docs/operating/networking.md")
         if one.heading == "Security for each listener"
     )
     for example in setup:

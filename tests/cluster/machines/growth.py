@@ -1,4 +1,4 @@
-"""Follows docs/growing.md while clients run, and then loses the first machine.
+"""Follows docs/operating/growing.md while clients run, and then loses the first machine.
 
 Usage: python -m tests.cluster.machines.growth FOLDER [STORED]
 
@@ -85,7 +85,7 @@ def kafka_clients() -> Iterator[Any]:
 
 def secured(machines: Machines, page: list[Example], settings: str) -> str:
     """Follow the section for a secured folder, and return the first node's settings."""
-    commands, lines = (one for one in page if one.heading == "A secured folder")
+    commands, lines = (one for one in page if one.heading == "With security on")
     machines[ADDRESSES[1]].check(commands)
     security = machines.folder(ADDRESSES[1]) / "security"
     for node_id in (2, 3):
@@ -100,7 +100,7 @@ def secured(machines: Machines, page: list[Example], settings: str) -> str:
 
 def grow(machines: Machines, is_secured: bool) -> None:
     """Run the commands of the page."""
-    page = examples(ROOT / "docs/growing.md")
+    page = examples(ROOT / "docs/operating/growing.md")
     file, serve, join, add, replicate = (one for one in page if one.heading[0].isdigit())
     settings = secured(machines, page, file.code) if is_secured else file.code
     first = machines[ADDRESSES[1]]

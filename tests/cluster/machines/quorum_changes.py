@@ -1,4 +1,4 @@
-"""Follows docs/quorum.md, with the mistakes that an operator is likely to make.
+"""Changes the voters as in docs/operating/changing-a-cluster.md, with the likely mistakes.
 
 Usage: python -m tests.cluster.machines.quorum_changes FOLDER
 """
@@ -18,7 +18,11 @@ from tests.waiting import wait_until
 INITIAL = {node_id: f"10.0.0.{node_id}" for node_id in (1, 2, 3)}
 BROKER = "10.0.0.9"
 ENVIRONMENT = {"MILLSTREAM_BOOTSTRAP_SERVERS": f"{BROKER}:9092"}
-PAGE = {one.code.split()[3]: one.code for one in examples(ROOT / "docs/quorum.md")}
+PAGE = {
+    example.code.split()[3]: example.code
+    for example in examples(ROOT / "docs/operating/changing-a-cluster.md")
+    if example.heading.endswith("a voter")
+}
 
 
 class Story:

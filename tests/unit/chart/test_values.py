@@ -274,7 +274,7 @@ def test_required_spreading_keeps_the_given_anti_affinity():
 
 
 def test_the_examples_in_the_manual_work(tmp_path):
-    page = (ROOT / "docs" / "kubernetes.md").read_text().replace("\\\n", "")
+    page = (ROOT / "docs/operating/kubernetes.md").read_text().replace("\\\n", "")
     commands = re.findall(r"^helm install millstream deploy/helm/millstream (.*)", page, re.M)
     examples = re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)
     assert commands

@@ -214,7 +214,7 @@ def test_config_show_lists_the_effective_settings_of_each_listener(capsys):
 
 
 def test_the_examples_in_the_manual_advertise_the_addresses_that_it_names(tmp_path):
-    docker, file, *_ = examples(ROOT / "docs/listeners.md")
+    docker, file, *_ = examples(ROOT / "docs/operating/networking.md")
     assert advertised(config_of(dict(re.findall(r"-X ([\w.]+)=(\S+)", docker.code)))) == {
         "": ("millstream:9092", "millstream:9093"),
         "HOST": ("localhost:19092", "localhost:19093"),

@@ -1,4 +1,4 @@
-"""The manual's files for a secured cluster start three nodes that enforce ACLs."""
+"""The manual's files for an open and for a secured cluster each start three working nodes."""
 
 import re
 from contextlib import closing
@@ -40,10 +40,34 @@ def settings_of(node_id, example, first_port):
     return on_loopback(f'{own}\n{shared}admin.listener = ""\n', first_port)
 
 
+def start_nodes(terminal, folder, node_file, commands, port):
+    for node_id in NODE_IDS:
+        (folder / f"{node_id}.toml").write_text(settings_of(node_id, node_file, port))
+    format_command, serve_command = commands.code.replace("node.toml", "{}.toml").splitlines()
+    for node_id in NODE_IDS:
+        terminal.check(replace(commands, code=format_command.format(node_id)))
+    for node_id in NODE_IDS:
+        # No node is ready before a second one runs, so this waits for no output.
+        terminal.start(replace(commands, code=serve_command.format(node_id), output="…\n"))
+
+
+def test_the_open_cluster_of_the_manual_creates_a_replicated_topic(tmp_path):
+    node_file, commands, use, *_ = examples(ROOT / "docs/operating/deploying.md")
+    with (
+        ports_in_a_row(2 * len(NODE_IDS)) as port,
+        closing(Terminal(tmp_path, {}, port)) as terminal,
+    ):
+        start_nodes(terminal, tmp_path, node_file, commands, port)
+        export, *steps = on_loopback(use.code, port).splitlines()
+        started = "until millstream cluster health | grep '3 brokers'; do sleep 0.2; done"
+        for command in (export, started, *steps):
+            terminal.check(replace(use, code=command))
+
+
 def test_the_secured_cluster_of_the_manual_runs_without_security_warnings(tmp_path):
     prepare, node_file, commands, admin_file = (
         example
-        for example in examples(ROOT / "docs/security.md")
+        for example in examples(ROOT / "docs/operating/security.md")
         if example.heading == "A secured cluster"
     )
     with (
@@ -52,14 +76,7 @@ def test_the_secured_cluster_of_the_manual_runs_without_security_warnings(tmp_pa
     ):
         for example in (prepare, admin_file):
             terminal.check(replace(example, code=on_loopback(example.code, port)))
-        for node_id in NODE_IDS:
-            (tmp_path / f"{node_id}.toml").write_text(settings_of(node_id, node_file, port))
-        format_command, serve_command = commands.code.replace("node.toml", "{}.toml").splitlines()
-        for node_id in NODE_IDS:
-            terminal.check(replace(commands, code=format_command.format(node_id)))
-        for node_id in NODE_IDS:
-            # No node is ready before a second one runs, so this waits for no output.
-            terminal.start(replace(commands, code=serve_command.format(node_id), output="…\n"))
+        start_nodes(terminal, tmp_path, node_file, commands, port)
         terminal.check(Example("", "", "sh", ADMINISTER))
         settings = {
             "bootstrap.servers": f"127.0.0.1:{port + len(NODE_IDS)}",

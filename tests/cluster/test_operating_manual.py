@@ -1,0 +1,114 @@
+"""The commands of docs/operating run, and print what the pages show."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.manual import SETTINGS, Example, Terminal, examples
+from tests.fakes.interfaces import ports_in_a_row
+from tests.programs import installed
+from tests.repository import ROOT
+
+pytestmark = pytest.mark.slow
+
+FOLDER = ROOT / "docs/operating"
+BROKERS = 4
+SECURED_PAGES = ("security", "access-control", "quotas")
+CLUSTER_PAGES = ("monitoring", "troubleshooting", "changing-a-cluster", "backups")
+# The pages and sections whose commands are not run here, and the tests that cover them.
+ELSEWHERE = {
+    "growing": "test_growth.py",
+    "kubernetes": "tests/unit/chart and test_kubernetes.py",
+    "migrating": "make campaign NAME=migration",
+    "networking": "test_listeners.py",
+    "Starting three nodes": "test_deployment_examples.py",
+    "A secured cluster": "test_deployment_examples.py",
+    "Raising the replication factor": "test_replicate.py",
+    "Adding a voter": "test_quorum_changes.py",
+    "Removing a voter": "test_quorum_changes.py",
+    "Replacing a voter": "test_quorum_changes.py",
+    "Moving a voter": "test_quorum_changes.py",
+    "A partition has no leader": "test_damaged_logs.py",
+    "A log is corrupt": "test_damaged_logs.py",
+    "A metadata node lost its disk": "test_lost_disk.py",
+    "The metadata version": "test_feature_gate.py",
+}
+
+
+def runnable(*pages: str) -> list[Example]:
+    return [
+        example
+        for page in pages
+        for example in examples(FOLDER / f"{page}.md")
+        if ELSEWHERE.keys().isdisjoint((page, example.heading))
+        and not example.code.startswith(("docker ", "kubectl "))
+    ]
+
+
+def typed(code: str) -> Example:
+    return Example("", "", "sh", code)
+
+
+@pytest.fixture
+def terminal(tmp_path: Path) -> Iterator[Terminal]:
+    with ports_in_a_row(2 * BROKERS) as port:
+        environment = {"MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}"}
+        with closing(Terminal(tmp_path, environment, port)) as terminal:
+            yield terminal
+
+
+def test_logs_are_kept_for_90_days(terminal: Terminal) -> None:
+    for example in runnable("retention"):
+        terminal.check(example)
+    terminal.check(typed("millstream topic create other"))
+    terminal.check(
+        typed("millstream topic describe-config other | grep '^retention.ms *7776000000'")
+    )
+
+
+def test_a_secured_node_receives_logs_from_a_token_and_shows_them_to_a_user(
+    terminal: Terminal,
+) -> None:
+    for example in runnable(*SECURED_PAGES):
+        terminal.check(example)
+    as_alice = "MILLSTREAM_CONFIG=alice.properties MILLSTREAM_PASSWORD=$(cat alice.password)"
+    terminal.check(typed(f"{as_alice} millstream search logs.shop tea | grep 'Out of tea'"))
+
+
+def test_a_cluster_is_checked_changed_and_exported(terminal: Terminal) -> None:
+    installed("zstd", "zstd")
+    for command in (
+        f"millstream up --brokers {BROKERS}",
+        "until millstream cluster health | grep '4 brokers, 2 coordinators'; do sleep 0.2; done",
+        "millstream topic create orders -p 4 -r 3 && echo hello | millstream produce orders",
+        "millstream cluster health --wait",
+    ):
+        terminal.check(typed(command))
+    for example in runnable(*CLUSTER_PAGES):
+        if "group describe readers" in example.code:
+            terminal.check(typed("millstream consume orders -g readers -o start -n 1"))
+        confirmed = example.code.replace("decommission", "decommission --yes")
+        terminal.check(replace(example, code=confirmed))
+
+
+def test_the_settings_files_of_tls_init_connect_a_client_to_a_node(terminal: Terminal) -> None:
+    for command in (
+        "millstream tls init --node 1=localhost:9092 --client alice",
+        "millstream format --config tls/node-1.properties",
+        "millstream serve --admin-listen 127.0.0.1:0 --config tls/node-1.properties &\n",
+        "millstream topic create greetings --config tls/client-alice.properties",
+        "echo hello | millstream produce greetings --config tls/client-alice.properties",
+    ):
+        terminal.check(typed(command))
+
+
+def test_no_other_operating_page_has_commands_to_run() -> None:
+    others = {page.stem for page in FOLDER.iterdir()} - {
+        "retention",
+        *SECURED_PAGES,
+        *CLUSTER_PAGES,
+    }
+    assert [str(example) for example in runnable(*others) if example.language not in SETTINGS] == []

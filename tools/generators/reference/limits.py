@@ -1,0 +1,130 @@
+"""The page of limits, from the constants that enforce them."""
+
+from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
+from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
+from millstream_metadata.commands.nodes import NODES_MAX
+from millstream_metadata.decisions.decision import ClusterDefaults
+from millstream_metadata.security import principals, records
+from millstream_metadata.topics import topic_config, topic_name
+from millstream_raft.membership.changes import MEMBERS_MAX
+from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.transactions import ids
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.transactions.config import TransactionConfig
+from millstream_server.kafka.partitions import fetching
+from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
+from millstream_server.kafka.protocol.messages import create_topics
+from millstream_server.logs.ingestion.otlp.from_json.export import PARSED_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.services import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
+from millstream_server.logs.queries import request, scope, totals
+from millstream_server.logs.queries.language import parser
+from millstream_server.logs.queries.scanning import results
+from millstream_server.node.config import NodeConfig
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.transport import (
+    connection_limiter,
+    pending_logins,
+    screened_connection,
+)
+from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
+from millstream_server.security.authentication.jwt import verification
+from millstream_server.security.serving.changes import PASSWORD_BYTES_MAX
+from tools.generators.reference.markdown import NOTE, readable
+
+
+def _size(count: int) -> str:
+    return readable(count, "bytes") or f"{count:,} bytes"
+
+
+def page() -> str:
+    node, cluster, groups = NodeConfig.model_construct(), ClusterDefaults(), CoordinatorConfig()
+    kafka = Limits(
+        node.kafka_request_max_bytes, node.kafka_max_connections, node.kafka_connections_max_idle_ms
+    )
+    head = "| item | limit |\n| --- | --- |"
+    return f"""\
+# Limits
+
+{NOTE}
+
+A limit that names a [setting](settings.md) is that setting's default. [Guarantees](../start/guarantees.md#limits) lists the missing features.
+
+## Records and requests
+
+{head}
+| A record with its key and headers, uncompressed | {_size(node.message_max_bytes)} (`max.message.bytes`), and at most {_size(topic_config._RECORD_BYTES_MAX)} |
+| A `Produce` or `Publish` request | {_size(node.request_max_bytes)} (`request.max.bytes`) |
+| Records in a `Publish` request | {BrokerConfig().publish_records_max:,} |
+| An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |
+| One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
+| Any other gRPC message, including a list of transactions | {_size(MESSAGE_BYTES_MAX)} |
+| Any other request in JSON | {_size(JSON_BYTES_MAX)} |
+| The headers of a request | {_size(HEADER_LIST_BYTES_MAX)} |
+
+## Searches
+
+{head}
+| Open searches and tails per broker | {node.search_max_concurrent} (`search.max.concurrent`) |
+| A query | {parser._QUERY_LENGTH_MAX:,} characters, {parser._TERMS_MAX} terms and {parser._DEPTH_MAX} levels of nesting |
+| Regular expressions in a query | {parser._PATTERNS_MAX} of {parser._PATTERN_LENGTH_MAX:,} characters each, with {parser._UNICODE_CLASSES_MAX} Unicode classes in total |
+| Topics | {scope.ENTRIES_MAX:,} names, of which {scope._PATTERNS_MAX} may be patterns |
+| A hit | {results._HIT_MIB_MAX} MiB |
+| Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
+
+## The cluster
+
+{head}
+| Brokers and coordinators | {NODES_MAX:,} |
+| Members of the metadata quorum | {MEMBERS_MAX} |
+| Partitions | {cluster.partition_count_max:,}, and {cluster.topic_partition_count_max:,} per topic |
+| A topic name | {topic_name.NAME_CHARACTERS_MAX} characters |
+| SDK clients that watch the metadata | {ClusterConfig().watches_max:,} per broker |
+
+## Groups and transactions
+
+A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.partitions`).
+
+{head}
+| Groups | {groups.groups_per_shard_max:,} per shard |
+| Members | {groups.members_per_group_max:,} per group |
+| Committed offsets | {groups.offsets_per_group_max:,} per group, and {groups.offsets_per_commit_max:,} per commit |
+| The metadata of a committed offset | {groups.offset_metadata_characters_max:,} characters |
+| A group id, client id or instance id | {_size(groups.id_bytes_max)} |
+| The length of a group's id, times its members or offsets | {_size(groups.repeated_id_bytes_max)} |
+| A member's subscription or assignment | {_size(node.message_max_bytes)} (`message.max.bytes`) |
+| All subscriptions and assignments of a classic group | {_size(groups.classic_bytes_per_group_max)} |
+| Transactional ids | {TransactionConfig().ids_per_shard_max:,} per shard, of up to {_size(ids._ID_BYTES_MAX)}. Long ids count more than once. |
+| The duration of a transaction | {readable(node.transaction_max_timeout_ms, "ms")} (`transaction.max.timeout.ms`) |
+
+## The Kafka port
+
+{head}
+| Connections | {kafka.connections_max:,} (`kafka.max.connections`) |
+| A request | {_size(kafka.request_bytes_max)} (`kafka.request.max.bytes`) |
+| Array elements in a request | {ELEMENTS_MAX:,}, or {create_topics.API.elements_max:,} to create or configure topics |
+| One partition's records in a request, uncompressed | {_size(UNCOMPRESSED_BYTES_MAX)} |
+| A fetch response | {_size(fetching._RESPONSE_BYTES_MAX)}, or one larger batch |
+| Idle time | {readable(kafka.idle_ms_max, "ms")} (`kafka.connections.max.idle.ms`) |
+| A stalled request or response | {readable(kafka.stall_ms_max, "ms")} |
+| Pending requests and responses of all clients | {_size(kafka.held_bytes_max)}. The node then closes the connection that holds the most. |
+
+## Security
+
+{head}
+| ACLs, API tokens, SCRAM credentials and quotas | {records.ITEMS_MAX:,} of each. A password counts as two SCRAM credentials. |
+| A user name | {_size(principals.TEXT_BYTES_MAX)} |
+| A password | {_size(PASSWORD_BYTES_MAX)} |
+| A JWT | {_size(verification._LENGTH_MAX)}, with a clock skew of {readable(verification.SKEW_MS, "ms")} |
+
+### Before a login
+
+With `authentication.mode=required`, these limits apply until a connection has logged in. They keep the memory of such connections to about 1 GiB
+per port. Health calls and the console's files do not count as a login.
+
+{head}
+| Connections per port | {connection_limiter._PLAINTEXT_MAX:,}, or {connection_limiter._TLS_MAX} with TLS. On the Kafka port, at most half of `kafka.max.connections`. Further connections wait. |
+| A connection to the gRPC port | {pending_logins._LIFETIME_S:.0f} s, and {screened_connection._STREAMS_MAX} calls at a time |
+| A connection to the Kafka port | {readable(kafka.login_ms_max, "ms")}, and {_size(kafka.login_request_bytes_max)} per request |
+"""
