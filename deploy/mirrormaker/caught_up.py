@@ -3,7 +3,7 @@
 The log end offsets of the two clusters cannot show this, because a record's offset differs between
 them. This program reads the progress that MirrorMaker stores in the target cluster, and checks that
 no committed record follows it in the source. It writes to neither cluster, and needs the package
-confluent-kafka. See docs/migrating-from-kafka.md.
+confluent-kafka. See docs/operating/migrating.md.
 """
 
 # ruff: noqa: T201

@@ -1,4 +1,4 @@
-# Alert rules for a Prometheus that scrapes the admin ports of Millstream's nodes. See also docs/troubleshooting.md.
+# Alert rules for a Prometheus that scrapes the admin ports of Millstream's nodes. See also docs/operating/troubleshooting.md.
 # With several clusters, the scrape configuration must give the nodes of each one the label "cluster" or "millstream_cluster".
 # After a change, run `make generate NAME=alerts`.
 groups:

@@ -12,7 +12,7 @@ RaftDirectoryError
 #: The advice for an operator when a voter's disk is lost or corrupt.
 REPLACE_DISK = (
     "run 'millstream format --replace-lost-disk' on an empty folder while all other metadata nodes "
-    "are up (docs/troubleshooting.md)"
+    "are up (docs/operating/troubleshooting.md)"
 )
 
 

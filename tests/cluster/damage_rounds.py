@@ -196,7 +196,7 @@ class DamageCampaign:
             self.refused += 1
             if self.refused % 2:
                 path.write_bytes(kept)
-            else:  # restart with an empty directory, as ``docs/troubleshooting.md`` advises
+            else:  # restart with an empty directory, as the manual advises
                 folder.rename(folder.with_name(f"log.lost-{self.refused}"))
         return 1
 

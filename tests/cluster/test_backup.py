@@ -1,4 +1,4 @@
-"""Backups as in docs/operations.md: copying the folders of stopped nodes, and exporting topics."""
+"""Backups as in docs/operating/backups.md: copying stopped nodes' folders, and exporting topics."""
 
 import json
 import os

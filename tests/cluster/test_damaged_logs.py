@@ -27,7 +27,7 @@ def test_one_brokers_damaged_files_are_repaired_from_its_peers(tmp_path: Path) -
 
 
 def elect(cluster: LocalCluster, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    """Run an unclean election, as ``docs/troubleshooting.md`` describes."""
+    """Run an unclean election, as ``docs/operating/troubleshooting.md`` describes."""
     command = [sys.executable, "-m", "millstream_server.cli", "partition", "elect"]
     return subprocess.run(
         [*command, f"{TOPIC}:0", "--unclean", *arguments, "-y", "--format", "json"],

@@ -1,4 +1,4 @@
-"""The folder of ``millstream up`` grows into three nodes by the commands of docs/growing.md."""
+"""The folder of ``millstream up`` grows into three nodes, as in docs/operating/growing.md."""
 
 from pathlib import Path
 

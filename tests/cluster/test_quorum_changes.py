@@ -1,4 +1,4 @@
-"""Voters are added, removed, replaced and moved by the commands of docs/quorum.md."""
+"""Voters are added, removed, replaced and moved as in docs/operating/changing-a-cluster.md."""
 
 from pathlib import Path
 

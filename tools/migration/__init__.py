@@ -1,2 +1,2 @@
-"""``make campaign NAME=migration``: follows docs/migrating-from-kafka.md with a real Kafka, there
+"""``make campaign NAME=migration``: follows docs/operating/migrating.md with a real Kafka, there
 and back."""

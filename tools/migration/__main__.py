@@ -1,4 +1,4 @@
-"""``make campaign NAME=migration``: follows docs/migrating-from-kafka.md with a real Kafka, there
+"""``make campaign NAME=migration``: follows docs/operating/migrating.md with a real Kafka, there
 and back.
 
 It runs the guide's commands with the files in deploy/mirrormaker while a producer and two groups

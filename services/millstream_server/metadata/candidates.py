@@ -84,7 +84,8 @@ def check_addresses(membership: Membership) -> None:
         raise _invalid(
             f"node {local[0]} has the address {members[local[0]]}, which nodes on other hosts "
             "cannot reach. Restart it with listeners and advertised.listeners that they can reach, "
-            "and with that address in its own controller.quorum.voters (docs/growing.md)"
+            "and with that address in its own controller.quorum.voters "
+            "(docs/operating/growing.md)"
         )
 
 

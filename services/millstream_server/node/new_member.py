@@ -87,7 +87,8 @@ async def _ask(
             if not reports:
                 raise NotRecoverable(
                     f"no metadata node responds at {', '.join(others.values())}. Check the "
-                    "addresses, that those nodes do not listen only on loopback (docs/growing.md), "
+                    "addresses, that those nodes do not listen only on loopback "
+                    "(docs/operating/growing.md), "
                     "and that this node has the cluster's tls.* settings or "
                     "cluster.secret.file"
                 )

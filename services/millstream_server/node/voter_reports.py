@@ -97,7 +97,7 @@ async def with_current_voters(config: NodeConfig) -> NodeConfig:
         raise DataFolderError(
             f"node {config.node_id} is not a voter of the running cluster, whose voters are "
             f"{', '.join(map(str, sorted(voters)))}. To add it, run 'millstream format --join' "
-            "(docs/growing.md)"
+            "(docs/operating/growing.md)"
         )
     listed = tuple(f"{node_id}@{address}" for node_id, address in voters.items())
     return config.model_copy(update={"controller_quorum_voters": listed})

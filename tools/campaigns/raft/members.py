@@ -1,4 +1,4 @@
-"""Changes the members of a real quorum as docs/quorum.md describes, and checks the results."""
+"""Changes the members of a real quorum as the manual describes, and checks the results."""
 
 import asyncio
 import contextlib

@@ -32,7 +32,7 @@ _ADVICE = {
     "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
     "UNKNOWN_TRANSACTIONAL_ID": "`millstream transaction list --all` shows the transactional IDs",
     "INVALID_CONFIG": "`millstream topic describe-config` lists the settings of a topic, and "
-    "docs/configuration.md those of clients",
+    "docs/reference/settings.md those of clients",
     "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",
     "QUORUM_UNAVAILABLE": "`millstream metadata quorum describe` shows the metadata nodes",
     "DISK_FULL": "free disk space on the broker, or reduce the retention",

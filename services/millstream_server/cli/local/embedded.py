@@ -20,7 +20,7 @@ def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
     if stored and stored.voters.keys() != {config.node_id} and not config.voters:
         raise CommandError(
             f"{config.data_dir} now belongs to a cluster of several nodes: start this node with "
-            "`millstream serve --config FILE` (docs/growing.md)"
+            "`millstream serve --config FILE` (docs/operating/growing.md)"
         )
     try:
         format_data_folder(config)
