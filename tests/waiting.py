@@ -49,5 +49,5 @@ async def until(
 def _check_timeout(waited_s: float, timeout_s: float | None, subject: Subject) -> None:
     if timeout_s is not None and waited_s >= timeout_s:
         raise TimeoutError(
-            f"waited {timeout_s:g} s for: {subject() if callable(subject) else subject}"
+            f"timed out after {timeout_s:g} s: {subject() if callable(subject) else subject}"
         )

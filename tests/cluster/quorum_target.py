@@ -3,7 +3,6 @@
 import contextlib
 import http.client
 import re
-import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -14,6 +13,7 @@ from millstream import Admin
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.quorum_leader import agreed_leader
 from tests.fakes.certificate_authority import Authority, node_name
+from tests.waiting import wait_until
 
 CLUSTER_ID = "under-attack"
 METADATA, COORDINATORS = 3, 1
@@ -110,10 +110,11 @@ class QuorumTarget:
         """Assert that the block makes the node log a line with this text and count a rejection."""
         position, refusals = len(self.log(node)), self.refusals(node)
         yield
-        until = time.monotonic() + _WAIT_S
-        while text not in self.log(node)[position:]:
-            assert time.monotonic() < until, self.log(node)[position:]
-            time.sleep(0.05)
+        wait_until(
+            lambda: text in self.log(node)[position:],
+            lambda: self.log(node)[position:],
+            timeout_s=_WAIT_S,
+        )
         if counted:
             assert self.refusals(node) > refusals
 

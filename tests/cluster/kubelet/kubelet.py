@@ -2,7 +2,6 @@
 
 import asyncio
 import functools
-import time
 from collections.abc import Mapping, Sequence
 
 from tests.cluster.kubelet.cluster_ip import ClusterIp
@@ -13,6 +12,7 @@ from tests.cluster.kubelet.manifests import Container, Manifests, Pod, Service, 
 from tests.cluster.kubelet.pod import Ended, RunningPod, whole_log
 from tests.cluster.kubelet.sandbox import Network
 from tests.cluster.kubelet.volumes import Volumes
+from tests.waiting import until
 
 _POLL_S = 0.1
 
@@ -86,11 +86,12 @@ class Kubelet:
 
     async def wait_ready(self, names: Sequence[str], patience_s: float) -> None:
         """Wait until these pods are ready. Raises TimeoutError with what they logged."""
-        deadline_s = time.monotonic() + patience_s
-        while not all(self.pods[name].is_ready for name in names):
-            if time.monotonic() > deadline_s:
-                raise TimeoutError(f"not ready: {self.report()}")
-            await asyncio.sleep(_POLL_S)
+        await until(
+            lambda: all(self.pods[name].is_ready for name in names),
+            lambda: f"not ready: {self.report()}",
+            pause_s=_POLL_S,
+            timeout_s=patience_s,
+        )
 
     async def upgrade(self, manifests: Manifests, patience_s: float) -> list[str]:
         """Apply changed ConfigMaps and pod templates, and update all changed workloads at once.
