@@ -37,12 +37,9 @@ from millstream.transport.messages import prefix
 from millstream.transport.tracebacks import without_tracebacks
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1.errors_pb2 import ErrorReason
-from millstream_server.logs.ingestion.otlp.services import (
-    EXPORT_BYTES_MAX,
-    LOGS_METHOD,
-    LOGS_PATH,
-    METHODS,
-)
+from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH
+from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD, METHODS
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tests.fakes.raw_http2 import RawClient
 from tests.kafka.raw_requests import encode_partition, encode_request
@@ -300,5 +297,5 @@ def prepare_kinds(port: int, kafka_port: int, admin_port: int) -> dict[str, Kind
 
     # With a larger body, the reset of the connection could overtake the response.
     add("admin: wrong port", "405", http1, admin_port, LOGS_PATH, _PROTOBUF, lost[:20_000])
-    add("admin: large head", _CLOSED, http1, admin_port, f"/{line}", _PROTOBUF, b"")
+    add("admin: large head", "431", http1, admin_port, f"/{line}", _PROTOBUF, b"")
     return kinds

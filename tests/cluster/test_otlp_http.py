@@ -18,7 +18,8 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
-from millstream_server.logs.ingestion.otlp.services import EXPORT_BYTES_MAX, METHODS
+from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.receiver import METHODS
 from tests.fakes.certificate_authority import Authority
 from tests.programs import installed
 

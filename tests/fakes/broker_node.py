@@ -16,6 +16,7 @@ from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.partition import Role
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
@@ -70,6 +71,9 @@ class BrokerNode:
         await registration.on_registered(epoch)
         self.app.attach(self.view)
         self.app.register(self._table)
+        OtlpReceiver(self.registry, self._table.refused).accept_logs(
+            self._table, self.app.line_store, self.app.counters, "otlp-logs", "{service.name}"
+        )
         await self.server.start()
         self.metadata.register(self.node_id, self.port, epoch)
         await self.app.start()

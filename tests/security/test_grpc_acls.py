@@ -10,7 +10,7 @@ import pytest
 from google.protobuf import json_format, message_factory
 
 from millstream_protocol.errors import Reason
-from millstream_server.broker.servicer import OTLP_LOGS_SERVICE
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
 from millstream_server.runtime.network.node_secret import NODE_PROOF, NodeSecret
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES

@@ -27,6 +27,7 @@ from millstream_server.broker.maintenance.upkeep import Upkeep
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
 from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.context import BrokerContext
@@ -45,6 +46,7 @@ from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.logs.queries.service import Searches
@@ -234,10 +236,21 @@ class BrokerApp:
         self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
+        publishing = Publishing(
+            config, self.appender, routing, self._peers, self._clock, self._random
+        )
+        self.line_store = LineStore(
+            publishing,
+            ByteBudget(config.inflight_bytes_max, "broker"),
+            self._clock,
+            config.topic_defaults,
+            config.request_bytes_max,
+            config.throttle_retry_ms,
+        )
         self._servicer = BrokerServicer(
             self.replicas,
             self.appender,
-            Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
+            publishing,
             Subscribing(self.replicas, routing, self._peers),
             Searches(self._search_context(routing)),
             self.offsets,

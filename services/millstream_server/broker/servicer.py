@@ -1,4 +1,4 @@
-"""The handlers and rows of `BrokerService`, `SearchService` and OTLP's `LogsService`.
+"""The handlers and rows of `BrokerService` and `SearchService`.
 
 The two hot streams avoid the generated messages: `Produce` requests keep their batches as bytes
 (``RawProduceRequest``), and `Fetch` responses are already encoded.
@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any
 
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError
 
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
@@ -25,7 +25,6 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.logs.ingestion.otlp.export import EXPORT, LogExports
 from millstream_server.logs.queries.scope import ENTRIES_MAX
 from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.access import (
@@ -37,6 +36,7 @@ from millstream_server.runtime.rpc.access import (
     one_transactional_id,
     topics,
 )
+from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME, WRITING
 from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service, Stream
@@ -72,7 +72,6 @@ class BrokerServicer:
         self._searches = searches
         self._offsets = offsets
         self._path = path
-        self._exports: LogExports
         self._counters = replicas.context.counters
         # The tasks of the open streams, which are cancelled when the broker stops.
         self._streams: dict[asyncio.Task[Any], None] = {}
@@ -83,9 +82,6 @@ class BrokerServicer:
         table.add(BROKER_SERVICE, self, self._counters)
         table.add(SEARCH_SERVICE, self, self._counters)
         table.add(PARTITION_SEARCH_SERVICE, self._searches.partitions)
-        context, on_refused = self._replicas.context, table.refused.note_export
-        self._exports = LogExports(context.config, self._publishing, context.clock, on_refused)
-        table.add(OTLP_LOGS_SERVICE, self, self._counters)
 
     def end_streams(self) -> None:
         """End the open streams with NODE_SHUTTING_DOWN."""
@@ -124,10 +120,6 @@ class BrokerServicer:
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""
         return await self._publishing.publish(request, caller)
-
-    async def export_logs(self, request: bytes, caller: Caller) -> Message:
-        """Append the log records of an encoded OTLP request."""
-        return await self._exports.export(request, caller)
 
     async def list_offsets(
         self, request: pb.ListOffsetsRequest, caller: Caller
@@ -170,7 +162,7 @@ class BrokerServicer:
 
 def _produced_topics(sized_request: tuple[int, Any]) -> list[Resource]:
     request = sized_request[1]
-    written = topics(one.topic_id for one in request.partitions)
+    written = topics(entry.topic_id for entry in request.partitions)
     return [*one_transactional_id(request), *written] if request.transactional_id else written
 
 
@@ -181,15 +173,15 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
 def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
-    named = topics(one for one in request.topics if not is_pattern(one))
+    named = topics(entry for entry in request.topics if not is_pattern(entry))
     return [*named, ANY_TOPIC] if any(map(is_pattern, request.topics)) else named
 
 
 def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str, Any]:
     deletions = (
-        f"{one.topic}-{one.partition} "
-        + (f"before {one.before_offset}" if one.HasField("before_offset") else "all")
-        for one in request.deletions
+        f"{entry.topic}-{entry.partition} "
+        + (f"before {entry.before_offset}" if entry.HasField("before_offset") else "all")
+        for entry in request.deletions
     )
     return {"partitions": listed(deletions)}
 
@@ -204,28 +196,36 @@ BROKER_SERVICE = Service(
         _produced_topics,
         parse=parse_produce_request,
         denies_entries=True,
+        quotas=(),  # the stream waits for its quotas itself, without a time limit
     ),
     Row(
         "Fetch",
         BrokerServicer.fetch,
         Operation.READ,
-        lambda request: topics(one.topic_id for one in request.positions),
+        lambda request: topics(entry.topic_id for entry in request.positions),
         denies_entries=True,
     ),
-    Row("Publish", BrokerServicer.publish, Operation.WRITE, _one_topic, api="publish"),
+    Row(
+        "Publish",
+        BrokerServicer.publish,
+        Operation.WRITE,
+        _one_topic,
+        api="publish",
+        quotas=WRITING,
+    ),
     Row("Subscribe", BrokerServicer.subscribe, Operation.READ, _one_topic, api="subscribe"),
     Row(
         "ListOffsets",
         BrokerServicer.list_offsets,
         Operation.DESCRIBE,
-        lambda request: topics(one.topic_id or one.topic for one in request.queries),
+        lambda request: topics(entry.topic_id or entry.topic for entry in request.queries),
         api="list_offsets",
     ),
     Row(
         "DeleteRecords",
         BrokerServicer.delete_records,
         Operation.DELETE,
-        lambda request: topics(one.topic for one in request.deletions),
+        lambda request: topics(entry.topic for entry in request.deletions),
         audit=Audit(details=_deleted_records),
         api="delete_records",
     ),
@@ -239,22 +239,17 @@ BROKER_SERVICE = Service(
 )
 SEARCH_SERVICE = Service(
     search_pb.DESCRIPTOR.services_by_name["SearchService"],
-    Row("Search", BrokerServicer.search, Operation.READ, _searched_topics, api="search"),
+    Row(
+        "Search",
+        BrokerServicer.search,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
 )
 PARTITION_SEARCH_SERVICE = Service(
     partition_search_pb.DESCRIPTOR.services_by_name["PartitionSearchService"],
     Row("GetLogRanges", PartitionSearch.get_log_ranges, Operation.CLUSTER_ACTION, always(CLUSTER)),
     Row("SearchSpan", PartitionSearch.search_span, Operation.CLUSTER_ACTION, always(CLUSTER)),
-)
-# The handler parses an export in small steps, and derives its topics from ``otlp.logs.topic``.
-OTLP_LOGS_SERVICE = Service(
-    EXPORT.containing_service,
-    Row(
-        EXPORT.name,
-        BrokerServicer.export_logs,
-        Operation.WRITE,
-        always(ANY_TOPIC),
-        parse=bytes,
-        api="export_logs",
-    ),
 )

@@ -520,13 +520,13 @@ class NodeConfig(BaseModel):
     )
     otlp_logs_topic: str = _key(
         "otlp.logs.topic",
-        _BROKER_DEFAULTS.otlp_logs_topic,
+        "otlp-logs",
         "Topic for OpenTelemetry logs. {NAME} is replaced by that resource attribute, as in "
         "logs.{service.name}. Empty: the broker rejects OpenTelemetry logs.",
     )
     otlp_logs_key: str = _key(
         "otlp.logs.key",
-        _BROKER_DEFAULTS.otlp_logs_key,
+        "{service.name}",
         "Record key for OpenTelemetry logs. {NAME} is replaced by that resource attribute. "
         "Records with the same key stay in order. Empty: no key.",
     )

@@ -462,6 +462,9 @@ class Node:
         for role in roles:
             if role is not None:
                 role.register(server.table)
+        if (broker := self._broker) is not None:
+            topic, key = self._config.otlp_logs_topic, self._config.otlp_logs_key
+            ports.otlp.accept_logs(server.table, broker.line_store, broker.counters, topic, key)
         self._services = list(server.table.services)
         if self._config.admin_listener:
             host, port = split_address(self._config.admin_listener)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
+from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -23,6 +23,7 @@ from millstream_server.runtime.network.tls_renewal import (
 )
 from millstream_server.runtime.rpc.callers import Callers, NodeProofs
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.transport.listener import TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console
@@ -91,6 +92,8 @@ class Ports:
         self._certificates = certificates
         self._metrics = metrics
         self._budget = budget
+        self._refused = RefusedPeers(metrics)
+        self.otlp = OtlpReceiver(metrics, self._refused)
         #: Serves the gRPC ports of all listeners; None until the first of them is bound.
         self.grpc: GrpcServer | None = None
         self.kafka: list[KafkaServer] = []
@@ -121,15 +124,18 @@ class Ports:
                 tls=self._certificates.context_of(first),
                 web=self._web(first),
                 budget=self._budget,
+                refused=self._refused,
             )
         self.first = NamedListener(
-            "", *_advertised(first.grpc, server.port), *self._bind_kafka(first, server)
+            "", *_advertised(first.grpc, server.port), *self._bind_kafka(first)
         )
         for listener in others:
             if listener.ports:
                 grpc = self._bind_grpc(listener, server, mapping)
-                kafka = self._bind_kafka(listener, server)
+                kafka = self._bind_kafka(listener)
                 self.named.append(NamedListener(listener.name, *grpc, *kafka))
+        self.otlp.register(server.table)
+        server.on_failed = self.otlp.note_failure
         if self.kafka:
             from millstream_server.kafka.port.server import KafkaMetrics
 
@@ -168,13 +174,18 @@ class Ports:
             )
         return _advertised(listener.grpc, number)
 
-    def _web(self, listener: Listener) -> partial[WebFront]:
+    def _web(self, listener: Listener) -> WebFront:
         config = self._config
         origins = settings.console_origins(config, listener)
         console = Console(origins) if config.serves_console else None
-        return partial(WebFront, config.cors_allowed_origins, console=console)
+        return WebFront(
+            config.cors_allowed_origins,
+            self._refused.note_connection,
+            routes=self.otlp.routes,
+            console=console,
+        )
 
-    def _bind_kafka(self, listener: Listener, grpc: GrpcServer) -> tuple[str, int]:
+    def _bind_kafka(self, listener: Listener) -> tuple[str, int]:
         if listener.kafka is None:
             return "", 0
         from millstream_server.kafka.port.limits import Limits
@@ -191,7 +202,7 @@ class Ports:
                 ),
                 self._budget,
                 tls=self._certificates.context_of(listener),
-                on_refused=grpc.refused.note_connection,
+                on_refused=self._refused.note_connection,
                 listener=listener.policy,
             )
         self.kafka.append(server)

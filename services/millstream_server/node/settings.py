@@ -183,8 +183,6 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         compaction_keys_max=config.log_cleaner_dedupe_buffer_size // ENTRY_BYTES,
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,
-        otlp_logs_topic=config.otlp_logs_topic,
-        otlp_logs_key=config.otlp_logs_key,
         metrics_level=config.metrics_level,
         log_defaults=LogConfig(preallocate_bytes=config.log_preallocate_bytes),
     )

@@ -122,5 +122,5 @@ SEEDS = {
     "http2_stranger": fuzzed_ports.good_http2(),
     "http1_stranger": fuzzed_ports.good_http1(),
     "encodings": fuzzed_ports.good_encodings(),
-    "admin_port": b"GET /metrics?a=b HTTP/1.1\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
+    "admin_port": b"GET /metrics?a HTTP/1.1\r\nHost: a\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
 }

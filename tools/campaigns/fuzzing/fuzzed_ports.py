@@ -11,13 +11,14 @@ from typing import Any
 
 import cramjam
 from prometheus_client import CollectorRegistry, Info
+from structlog.testing import capture_logs
 
 from millstream.record import compression
 from millstream.transport.frames import DATA, END_STREAM, ErrorCode, frame, reset_stream
 from millstream.transport.messages import MessageFault, prefix
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.services import UnservedExports
+from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Login
@@ -71,7 +72,7 @@ _SECURITY_SERVICE = Service(
 
 
 def _ignore(*_: object) -> None:
-    """Stands for the log of rejected clients and exports."""
+    """Stands for the log of rejected clients."""
 
 
 def check_grpc_port(data: bytes) -> None:
@@ -80,15 +81,17 @@ def check_grpc_port(data: bytes) -> None:
 
     async def serve() -> None:
         callers, gate = Callers("test"), _Gate()
-        web = WebFront([_ORIGIN.decode()], _ignore, _ignore)
-        server = make_server(_ignore, web, TimeBudget(lambda: 0.0, lambda: 0.0), callers)
-        table = CallTable(server, callers=callers)
+        table = CallTable()
+        otlp = OtlpReceiver(CollectorRegistry(), table.refused)
+        web = WebFront([_ORIGIN.decode()], _ignore, routes=otlp.routes)
+        server = make_server(_ignore, web, TimeBudget(lambda: 0.0, lambda: 0.0), callers, table)
+        table.add_server(server, callers)
         table.gate = gate
         health = HealthServicer()
         health.set("ready", serving=True)
         table.add(HEALTH_SERVICE, health)
         table.add(_SECURITY_SERVICE, None)
-        server.add_generic_rpc_handlers((UnservedExports(),))
+        otlp.register(table)
         server.require_login(partial(screen, table, callers))
         connection = server._new_connection()
         wire = Wire(connection)
@@ -105,7 +108,8 @@ def check_grpc_port(data: bytes) -> None:
         assert not server._held.bytes
         assert not table.metrics.calls_by_peer
 
-    run(serve())
+    with capture_logs():  # of rejected exports
+        run(serve())
 
 
 def check_encodings(data: bytes) -> None:
@@ -122,14 +126,14 @@ def check_admin_port(data: bytes) -> None:
     async def serve() -> None:
         registry = CollectorRegistry()
         Info("large", "x" * 70_000, registry=registry)
-        reader = asyncio.StreamReader()
-        protocol = asyncio.StreamReaderProtocol(reader)
-        wire = Wire(protocol)
-        reader.feed_data(data)
-        writer = asyncio.StreamWriter(wire, protocol, reader, asyncio.get_running_loop())
-        await AdminServer(registry, lambda: True)._serve(reader, writer)
+        connection = AdminServer(registry, lambda: True)._new_connection()
+        wire = Wire(connection)
+        connection.connection_made(wire)
+        wire.deliver(data)
+        await asyncio.sleep(_LONG_S)
         assert wire.is_closing()
-        assert wire.written.startswith(b"HTTP/1.1 ") == (b"\r\n\r\n" in data)
+        if wire.written or b"\r\n\r\n" in data:
+            assert wire.written.startswith(b"HTTP/1.1 ")
 
     run(serve())
 

@@ -12,7 +12,8 @@ from typing import Any
 
 from millstream import Admin, NewTopic
 from millstream.transport import Channel
-from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, LOGS_PATH
+from millstream_server.logs.ingestion.otlp.http_endpoint import LOGS_PATH
+from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import rss_megabytes
 from tests.cluster.rejected_requests import (

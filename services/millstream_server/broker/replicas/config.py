@@ -22,9 +22,6 @@ class BrokerConfig(Struct, frozen=True):
     leader_wait_ms: int = 5_000
     # Maximum records per `Publish`, which builds batches on the event loop at about 3 µs a record.
     publish_records_max: int = 20_000
-    # The topic and key of OpenTelemetry log records. See ``otlp/templates.py``.
-    otlp_logs_topic: str = "otlp-logs"
-    otlp_logs_key: str = "{service.name}"
     # The largest produce or publish request. This limits the memory that one message can use.
     request_bytes_max: int = 15 * _MIB
     # The broker's limit on produced bytes in flight. Above it, requests fail with THROTTLED.

@@ -415,7 +415,10 @@ def _deleted_offsets(request: pb.DeleteOffsetsRequest, names: Names) -> dict[str
 
 GROUP_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"],
-    Row("Session", GroupFront.session, Operation.READ, _session_resources),
+    # A group evicts a member with late heartbeats, so neither quotas nor overload delay them.
+    Row(
+        "Session", GroupFront.session, Operation.READ, _session_resources, quotas=None, urgent=True
+    ),
     _unary("FetchOffsets", Operation.DESCRIBE, _fetched_resources),
     _unary(
         "CommitOffsets",

@@ -6,30 +6,35 @@ formatting of metrics runs on another thread.
 
 import asyncio
 import gzip
-import re
 import socket
-from collections.abc import Callable, Iterable
-from http import HTTPStatus
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from typing import Any
 
+from msgspec import Struct
 from prometheus_client import CollectorRegistry
 from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 from prometheus_client.metrics_core import Metric
 
+from millstream.transport import Limits
+from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.network.addresses import EVERYWHERE
+from millstream_server.runtime.transport.exchange import Accepted, Exchange, HttpHandler, Request
+from millstream_server.runtime.transport.time_budget import TimeBudget
+from millstream_server.runtime.web.http1 import Http1Connection
+from millstream_server.runtime.web.response import respond_text
+from millstream_server.runtime.web.routes import Route, RouteTable, any_request
+from millstream_server.runtime.web.static_files import accepts_gzip
 
-_REQUEST_BYTES_MAX = 16 * 1024
+_DISCARD_BODIES = Limits(message_bytes_max=0)
 _REQUEST_TIMEOUT_S = 5.0
 _CONNECTIONS_MAX = 64
 # Metrics of thousands of partitions are megabytes of similar lines, which compress well.
 _COMPRESS_FROM_BYTES = 64 * 1024
-_TAKES_GZIP = re.compile(
-    rb"^accept-encoding:[^\r]*\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*[,\r])", re.I | re.M
-)
-_TEXT = "text/plain; charset=utf-8"
+_UNKNOWN_PATH = "try /metrics, /healthz, /startupz or /readyz"
 _WRONG_PORT = (
-    b"this is the admin port, which only serves GET requests for metrics and probes: "
-    b"connect clients and OTLP exporters to the gRPC port (9092 by default)\n"
+    "this is the admin port, which only serves GET requests for metrics and probes: "
+    "connect clients and OTLP exporters to the gRPC port (9092 by default)"
 )
 
 
@@ -43,6 +48,53 @@ class _Collected:
         return self._metrics
 
 
+class _Connection(Http1Connection):
+    """Stays in ``connections`` while it is open, and closes if there are too many."""
+
+    def __init__(
+        self, connections: set[Accepted], budget: TimeBudget, handler: HttpHandler
+    ) -> None:
+        super().__init__(
+            _DISCARD_BODIES,
+            HeldBytes(0),
+            budget.new_share(),
+            _REQUEST_TIMEOUT_S,
+            handler,
+            on_lost=connections.discard,
+            on_refused=lambda *_: None,
+            pending_logins=None,
+        )
+        self._connections = connections
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._connections.add(self)
+        if len(self._connections) > _CONNECTIONS_MAX:
+            self.close()
+
+    def eof_received(self) -> bool:
+        """Stay open for a pending response, because netcat closes its side after the request."""
+        return bool(self._tasks)
+
+
+class _Context(Struct):
+    request: Request
+    exchange: Exchange
+
+    def respond(self, status: int, text: str) -> None:
+        respond_text(self.request, self.exchange, status, [], text)
+
+
+def _get(
+    match: str | Callable[[Request], bool], handler: Callable[[_Context], Awaitable[None]]
+) -> Route[_Context]:
+    return Route(match, {b"GET": handler, b"HEAD": handler})
+
+
+async def _send_text(status: int, text: str, context: _Context) -> None:
+    context.respond(status, text)
+
+
 class AdminServer:
     """Serves metrics and probes on the admin port."""
 
@@ -51,17 +103,26 @@ class AdminServer:
         registry: CollectorRegistry,
         is_ready: Callable[[], bool],
         has_started: Callable[[], bool] = lambda: True,
-        refusal: Callable[[], str] = lambda: "",
+        rejection_reason: Callable[[], str] = lambda: "",
     ) -> None:
-        """``refusal`` returns the reason why the node rejects appends, or an empty string if it
+        """``rejection_reason`` returns why the node rejects appends, or an empty string if it
         accepts them. A node that rejects appends stays ready, because it still serves consumers and
         a rolling update must be able to continue."""
         self._registry = registry
         self._has_started = has_started
         self._is_ready = is_ready
-        self._refusal = refusal
+        self._rejection_reason = rejection_reason
         self._server: asyncio.Server | None = None
-        self._connections: dict[asyncio.Task[Any] | None, asyncio.StreamWriter] = {}
+        self._connections: set[Accepted] = set()
+        # Not the budget of the other ports, so that probes never wait for clients.
+        self._budget = TimeBudget()
+        self._routes = RouteTable(
+            _get("/metrics", self._metrics),
+            _get("/healthz", partial(_send_text, 200, "alive")),
+            _get("/startupz", self._startup),
+            _get("/readyz", self._readiness),
+            _get(any_request, partial(_send_text, 404, _UNKNOWN_PATH)),
+        )
 
     async def start(self, host: str, port: int) -> int:
         """Listen; return the port. Raises OSError if the address is in use."""
@@ -74,7 +135,7 @@ class AdminServer:
                     everywhere, family=socket.AF_INET6, dualstack_ipv6=True
                 )
             }
-        self._server = await asyncio.start_server(self._serve, **where, limit=_REQUEST_BYTES_MAX)
+        self._server = await asyncio.get_running_loop().create_server(self._new_connection, **where)
         bound: int = self._server.sockets[0].getsockname()[1]
         return bound
 
@@ -84,58 +145,40 @@ class AdminServer:
         if self._server is not None:
             self._server.close()
             self._server = None
-        for writer in self._connections.values():
-            writer.transport.abort()
-        open_connections = [task for task in self._connections if task is not None]
-        if open_connections:
-            await asyncio.wait(open_connections)
+        tasks = [task for connection in self._connections for task in connection.tasks()]
+        for connection in tuple(self._connections):
+            connection.close()
+        if tasks:
+            await asyncio.wait(tasks)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = asyncio.current_task()
-        self._connections[task] = writer
-        try:
-            if len(self._connections) <= _CONNECTIONS_MAX:
-                async with asyncio.timeout(_REQUEST_TIMEOUT_S):
-                    head = await reader.readuntil(b"\r\n\r\n")
-                status, content_type, body = await self._answer(head)
-                phrase = f"{status.value} {status.phrase}"
-                encoding = ""
-                if len(body) >= _COMPRESS_FROM_BYTES and _TAKES_GZIP.search(head):
-                    body = await asyncio.to_thread(gzip.compress, body, 1)
-                    encoding = "Content-Encoding: gzip\r\n"
-                writer.write(
-                    f"HTTP/1.1 {phrase}\r\nContent-Type: {content_type}\r\n{encoding}"
-                    f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode()
-                )
-                if not head.startswith(b"HEAD "):
-                    writer.write(body)
-                async with asyncio.timeout(_REQUEST_TIMEOUT_S):
-                    await writer.drain()
-        except (TimeoutError, OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-            pass  # no response for a client that is slow, disconnects or sends too much
-        finally:
-            del self._connections[task]
-            writer.close()
+    def _new_connection(self) -> Accepted:
+        return _Connection(self._connections, self._budget, self._serve)
 
-    async def _answer(self, head: bytes) -> tuple[HTTPStatus, str, bytes]:
-        method, _, rest = head.partition(b" ")
-        path = rest.split(b" ", 1)[0].split(b"?", 1)[0]
-        if method not in (b"GET", b"HEAD"):
-            return HTTPStatus.METHOD_NOT_ALLOWED, _TEXT, _WRONG_PORT
-        if path == b"/metrics":
-            collected = _Collected(self._registry.collect())
-            body = await asyncio.to_thread(generate_latest, collected)
-            return HTTPStatus.OK, CONTENT_TYPE_LATEST, body
-        if path == b"/healthz":
-            return HTTPStatus.OK, _TEXT, b"alive\n"
-        if path == b"/startupz":
-            if self._has_started():
-                return HTTPStatus.OK, _TEXT, b"started\n"
-            return HTTPStatus.SERVICE_UNAVAILABLE, _TEXT, b"not started\n"
-        if path == b"/readyz":
-            if self._is_ready():
-                refusal = self._refusal()
-                text = f"ready, but rejects writes: {refusal}\n" if refusal else "ready\n"
-                return HTTPStatus.OK, _TEXT, text.encode()
-            return HTTPStatus.SERVICE_UNAVAILABLE, _TEXT, b"not ready\n"
-        return HTTPStatus.NOT_FOUND, _TEXT, b"try /metrics, /healthz, /startupz or /readyz\n"
+    async def _serve(self, request: Request, exchange: Exchange) -> None:
+        if handler := self._routes.find(request).handlers.get(request.method):
+            await handler(_Context(request, exchange))
+        else:
+            respond_text(request, exchange, 405, [(b"connection", b"close")], _WRONG_PORT)
+
+    async def _metrics(self, context: _Context) -> None:
+        body = await asyncio.to_thread(generate_latest, _Collected(self._registry.collect()))
+        fields = [(b"content-type", CONTENT_TYPE_LATEST.encode())]
+        accepted = dict(context.request.fields).get(b"accept-encoding", b"")
+        if len(body) >= _COMPRESS_FROM_BYTES and accepts_gzip(accepted):
+            body = await asyncio.to_thread(gzip.compress, body, 1)
+            fields.append((b"content-encoding", b"gzip"))
+        context.exchange.respond(200, [*fields, (b"content-length", b"%d" % len(body))])
+        context.exchange.end(b"" if context.request.method == b"HEAD" else body)
+
+    async def _startup(self, context: _Context) -> None:
+        if self._has_started():
+            context.respond(200, "started")
+        else:
+            context.respond(503, "not started")
+
+    async def _readiness(self, context: _Context) -> None:
+        if self._is_ready():
+            reason = self._rejection_reason()
+            context.respond(200, f"ready, but rejects writes: {reason}" if reason else "ready")
+        else:
+            context.respond(503, "not ready")

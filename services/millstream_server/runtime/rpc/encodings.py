@@ -1,4 +1,4 @@
-"""The compression formats of gRPC messages and OTLP/HTTP bodies. This module does no I/O.
+"""The compression formats of gRPC messages and HTTP bodies. This module does no I/O.
 
 The names are those that the OpenTelemetry Collector sends. Its ``deflate`` and ``zlib`` both mean
 zlib's format. Its ``snappy`` is the framed format over gRPC. Over HTTP, it is the block format in

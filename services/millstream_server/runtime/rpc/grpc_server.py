@@ -2,17 +2,12 @@
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from prometheus_client import CollectorRegistry
 
 from millstream.transport import Limits
-from millstream_server.logs.ingestion.otlp.services import (
-    EXPORT_BYTES_MAX,
-    LOGS_METHOD,
-    LOGS_PATH,
-    UnservedExports,
-)
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import Callers
@@ -20,13 +15,14 @@ from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
-from millstream_server.runtime.rpc.refused_peers import OnExportRefused, OnRefused, RefusedPeers
+from millstream_server.runtime.rpc.refused_peers import OnRefused, RefusedPeers
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.exchange import Web
 from millstream_server.runtime.transport.listener import TlsContext
 from millstream_server.runtime.transport.server import Server
+from millstream_server.runtime.transport.server_connection import OnFailed
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
 # A message above ``MESSAGE_BYTES_MAX`` is rejected with a reason. The transport cannot give a
@@ -36,7 +32,6 @@ _RECEIVED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
 STREAMS_MAX = 1_000
 _LIMITS = Limits(
     message_bytes_max=_RECEIVED_BYTES_MAX,
-    message_bytes_max_by_method=dict.fromkeys((LOGS_METHOD, LOGS_PATH), EXPORT_BYTES_MAX),
     encodings=ENCODINGS,
     connection_bytes=2 * _RECEIVED_BYTES_MAX,
     keepalive_s=30.0,
@@ -52,22 +47,20 @@ def make_server(
     web: Web | None = None,
     budget: TimeBudget | None = None,
     callers: Callers | None = None,
+    table: CallTable | None = None,
 ) -> Server:
-    """A server with the limits and priorities of a node's port. ``callers`` identifies other nodes;
-    for the other arguments, see ``Server``."""
+    """A server with the limits and priorities of a node's port. ``callers`` identifies other nodes.
+    The rows of ``table`` may override both, even if they are added later. For the other arguments,
+    see ``Server``."""
+    rows, bytes_max = ({}, {}) if table is None else (table.rows, table.request_bytes_max)
     return Server(
-        _LIMITS,
+        replace(_LIMITS, message_bytes_max_by_method=bytes_max),
         streams_max=STREAMS_MAX,
         on_refused=on_refused or (lambda *_: None),
         web=web,
         budget=budget,
-        priority_of=partial(priority_of, callers or Callers()),
+        priority_of=partial(priority_of, rows, callers or Callers()),
     )
-
-
-#: Creates the front end for HTTP clients, given the functions that report rejected connections and
-#: exports.
-NewWeb = Callable[[OnRefused, OnExportRefused], Web]
 
 
 class GrpcServer:
@@ -87,8 +80,9 @@ class GrpcServer:
         callers: Callers | None = None,
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
-        web: NewWeb | None = None,
+        web: Web | None = None,
         budget: TimeBudget | None = None,
+        refused: RefusedPeers | None = None,
     ) -> None:
         """Bind the first listener. ``callers`` identifies nodes; by default every caller is treated
         as a node. ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context
@@ -98,39 +92,25 @@ class GrpcServer:
         self._budget = budget
         self._health = HealthServicer()
         self._servers: list[Server] = []
-        self.refused = RefusedPeers(registry)
         #: Called with the peer's address when a connection to any listener has been closed.
         self.on_closed: Callable[[str], None] = lambda peer: None
-        callers = callers or Callers()
-        server = self._new_server(callers, web)
-        self.table = CallTable(
-            server, registry, callers=callers, topic_names=topic_names, refused=self.refused
-        )
-        self.port = self._bind(server, address, callers, tls)
+        #: Called when a gRPC call has failed, even if it has not reached the table.
+        self.on_failed: OnFailed = lambda *_: None
+        self.table = CallTable(registry=registry, topic_names=topic_names, refused=refused)
+        self.port = self._bind(address, callers or Callers(), tls, web)
 
     def add_listener(
-        self, address: str, callers: Callers, tls: TlsContext | None, web: NewWeb | None
+        self, address: str, callers: Callers, tls: TlsContext | None, web: Web | None
     ) -> int:
         """Bind a named listener, and return its port. Raises RuntimeError like the constructor."""
         assert callers.listener.name, "only the first listener may accept nodes"
-        server = self._new_server(callers, web)
-        self.table.add_server(server, callers)
-        return self._bind(server, address, callers, tls)
+        return self._bind(address, callers, tls, web)
 
-    def _new_server(self, callers: Callers, web: NewWeb | None) -> Server:
-        refused = self.refused
-        server = make_server(
-            refused.note_connection,
-            web(refused.note_connection, refused.note_export) if web is not None else None,
-            self._budget,
-            callers,
-        )
-        server.add_generic_rpc_handlers((UnservedExports(),))
-        server.on_failed = refused.note_failure
+    def _bind(self, address: str, callers: Callers, tls: TlsContext | None, web: Web | None) -> int:
+        table = self.table
+        server = make_server(table.refused.note_connection, web, self._budget, callers, table)
         self._servers.append(server)
-        return server
-
-    def _bind(self, server: Server, address: str, callers: Callers, tls: TlsContext | None) -> int:
+        table.add_server(server, callers)
         mode = callers.listener.authentication_mode
         if mode != "off":
             server.enforce_certificate_expiry(callers.is_client_certificate)
@@ -152,7 +132,7 @@ class GrpcServer:
         for name in (STARTUP, READY, *services):
             self._health.set(name, serving=False)
         for server in self._servers:
-            server.on_closed = self.on_closed
+            server.on_closed, server.on_failed = self.on_closed, self.on_failed
             await server.start()
 
     async def set_serving(self, *names: str, serving: bool = True) -> None:

@@ -68,8 +68,17 @@ class HealthServicer:
             await changed.wait()
 
 
+# Neither quotas nor overload may delay a probe, or Kubernetes restarts the node.
 HEALTH_SERVICE = Service(
     pb.DESCRIPTOR.services_by_name["Health"],
-    Row("Check", HealthServicer.check, Operation.NONE, always(), needs_login=False),
-    Row("Watch", HealthServicer.watch, Operation.NONE, always(), needs_login=False),
+    Row(
+        "Check",
+        HealthServicer.check,
+        Operation.NONE,
+        always(),
+        needs_login=False,
+        quotas=None,
+        urgent=True,
+    ),
+    Row("Watch", HealthServicer.watch, Operation.NONE, always(), needs_login=False, quotas=None),
 )

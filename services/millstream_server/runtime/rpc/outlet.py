@@ -35,13 +35,13 @@ class Outlet:
         self._next_message = next_message
         self._share = share
         self.wake: Callable[[], None] = partial(
-            soon.add, self._send if share is None else self._send_in_turn
+            soon.add, self._send if share is None else self._send_within_share
         )
         # Interrupts the body of ``open``. None while the outlet is not open.
         self._scope: asyncio.Timeout | None = None
         self._error: Exception | None = None
         # True while the peer accepts no more or exceeds its quota, and while a job waits for
-        # the client's turn.
+        # the client's share of the time budget.
         self._blocked = False
         self._queued = False
         self._waiter: asyncio.Future[None] | None = None
@@ -83,7 +83,7 @@ class Outlet:
             finally:
                 self._waiter = None
 
-    def _send_in_turn(self) -> None:
+    def _send_within_share(self) -> None:
         assert self._share is not None
         if not self._queued:
             self._queued = True

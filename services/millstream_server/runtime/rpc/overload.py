@@ -1,6 +1,6 @@
 """Which calls a node serves first while it is overloaded, and the metrics of that state."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -8,18 +8,13 @@ from prometheus_client.registry import Collector
 
 from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.rows import is_public
+from millstream_server.runtime.rpc.rows import Row, is_public
 from millstream_server.runtime.transport.forwarding import CLIENT
 from millstream_server.runtime.transport.server_call import Priority, ServerCall
 from millstream_server.runtime.transport.time_budget import TimeBudget
 
-# A group evicts a member with late heartbeats, and Kubernetes restarts a node with late probes.
-_URGENT_METHODS = frozenset(
-    {"/millstream.v1.GroupCoordinatorService/Session", "/grpc.health.v1.Health/Check"}
-)
 
-
-def priority_of(callers: Callers, call: ServerCall[Any]) -> Priority:
+def priority_of(rows: Mapping[str, Row], callers: Callers, call: ServerCall[Any]) -> Priority:
     """Raft, replication and the sessions of nodes never wait for clients.
 
     A node's call of a public method is urgent, such as a coordinator's write, unless the node
@@ -28,7 +23,7 @@ def priority_of(callers: Callers, call: ServerCall[Any]) -> Priority:
     from_node = callers.node_id(call) is not None
     if not is_public(call.method):
         return Priority.UNLIMITED if from_node else Priority.ORDINARY
-    if call.method in _URGENT_METHODS:
+    if call.method in rows and rows[call.method].urgent:
         return Priority.URGENT
     metadata = dict(call.invocation_metadata())
     if metadata.get("user-agent", "").startswith(NODE_AGENT) and from_node:

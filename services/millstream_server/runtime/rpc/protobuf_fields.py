@@ -1,7 +1,7 @@
 """Finds the fields of an encoded Protobuf message without copying or decoding them.
 
 Protobuf's parser decodes a whole message in one step and fails on the first bad value. With this
-module, an export is decoded one log record at a time.
+module, a large message is decoded one part at a time.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Logs and counts rejected connections, OTLP exports and calls of internal methods."""
+"""Logs and counts rejected connections and calls of internal methods."""
 
 import time
 from collections.abc import Callable, Hashable
@@ -7,7 +7,6 @@ import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream_server.logs.ingestion.otlp.services import LOGS_METHOD, METHODS, RETRIED_CODES
 from millstream_server.runtime.network.addresses import client_host
 from millstream_server.runtime.rpc.callers import Context
 
@@ -21,17 +20,17 @@ _LOG_PERIOD_S = 60.0
 
 #: Reports a rejection, given the peer's address and the reason.
 OnRefused = Callable[[str, str], None]
-#: See ``RefusedPeers.note_export``.
-OnExportRefused = Callable[[str, str, str, int], None]
 
 
-class _Logged:
-    """The lines of one event that were logged in the current period."""
+class LogLimiter:
+    """Limits how many lines of one event are logged in each period."""
 
-    def __init__(self, now_s: Callable[[], float], *, distinct_max: int, copies_max: int) -> None:
+    def __init__(
+        self, now_s: Callable[[], float], *, distinct_max: int, duplicates_max: int
+    ) -> None:
         self._now_s = now_s
         self._distinct_max = distinct_max
-        self._copies_max = copies_max
+        self._duplicates_max = duplicates_max
         self._period_end_s = now_s()
         self._counts: dict[Hashable, int] = {}
 
@@ -43,7 +42,7 @@ class _Logged:
         if key not in self._counts and len(self._counts) >= self._distinct_max:
             return False
         self._counts[key] = self._counts.get(key, 0) + 1
-        return self._counts[key] <= self._copies_max
+        return self._counts[key] <= self._duplicates_max
 
 
 class RefusedPeers:
@@ -52,52 +51,24 @@ class RefusedPeers:
     def __init__(
         self, registry: CollectorRegistry, now_s: Callable[[], float] = time.monotonic
     ) -> None:
-        self._connections = _Logged(now_s, distinct_max=100, copies_max=3)
-        self._exports = _Logged(now_s, distinct_max=20, copies_max=1)
-        self._records = _Logged(now_s, distinct_max=20, copies_max=1)
-        self._calls = _Logged(now_s, distinct_max=100, copies_max=3)
+        self._connections = LogLimiter(now_s, distinct_max=100, duplicates_max=3)
+        self._calls = LogLimiter(now_s, distinct_max=100, duplicates_max=3)
         self._counter = Counter(
             "millstream_refused_peers",
             "Rejected connections, OTLP exports and calls of internal methods.",
             ("reason",),
             registry=registry,
         )
-        self._rejected_exports = Counter(
-            "millstream_otlp_rejected_exports",
-            "OTLP exports of logs that were rejected as a whole, and that exporters do not retry.",
-            registry=registry,
-        )
-        self._rejected_records = Counter(
-            "millstream_otlp_rejected_records",
-            "Log records that were rejected from OTLP exports whose other records were stored.",
-            registry=registry,
-        )
+
+    def count(self, reason: str) -> None:
+        """Count a rejection under this label, without logging it."""
+        self._counter.labels(reason).inc()
 
     def note_connection(self, peer: str, reason: str) -> None:
         """Report a connection that was rejected, or closed because of its input."""
-        self._counter.labels("connection").inc()
+        self.count("connection")
         if self._connections.admits((client_host(peer), reason)):
             _log.warning("connection rejected", peer=peer, reason=reason)
-
-    def note_export(self, peer: str, method: str, reason: str, records: int) -> None:
-        """Report an OTLP export that was rejected permanently. Many exporters drop the data without
-        reporting the error. ``records`` is the number of rejected records of a partial success, and
-        0 if the whole export failed. ``method`` is empty for a wrong path."""
-        if records:
-            self._rejected_records.inc(records)
-            if self._records.admits(reason):
-                _log.warning("OTLP records rejected", peer=peer, records=records, reason=reason)
-            return
-        self._counter.labels("otlp").inc()
-        if method == LOGS_METHOD:
-            self._rejected_exports.inc()
-        if self._exports.admits(reason):
-            _log.warning("OTLP export rejected", peer=peer, reason=reason)
-
-    def note_failure(self, peer: str, method: str, code: grpc.StatusCode, details: str) -> None:
-        """Report a failed gRPC call if it is an OTLP export that will not be retried."""
-        if code not in RETRIED_CODES and method in METHODS.values():
-            self.note_export(peer, method, details, 0)
 
     def note_call(
         self, method: str, context: Context, code: grpc.StatusCode, *, from_node: bool
@@ -106,7 +77,7 @@ class RefusedPeers:
         reason = _REASONS.get(code) if from_node else "not_a_node"
         if reason is None:
             return
-        self._counter.labels(reason).inc()
+        self.count(reason)
         if self._calls.admits((client_host(context.peer()), method, context.details())):
             _log.warning(
                 "peer rejected",

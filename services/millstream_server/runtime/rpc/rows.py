@@ -6,7 +6,9 @@ from typing import Any, Protocol
 from google.protobuf.descriptor import ServiceDescriptor
 from msgspec import Struct
 
+from millstream_protocol.errors import Reason
 from millstream_server.runtime.rpc.access import Operation, Resources
+from millstream_server.runtime.rpc.account import REQUESTS
 from millstream_server.runtime.rpc.audit import Audit, AuditLine, Names
 from millstream_server.runtime.rpc.callers import Caller
 
@@ -75,6 +77,16 @@ class Row(Struct, frozen=True):
     denies_entries: bool = False
     #: False if the method is open to callers without credentials.
     needs_login: bool = True
+    #: The quotas that the start of a call waits for. None if no quota delays or counts the call.
+    quotas: tuple[str, ...] | None = (REQUESTS,)
+    #: The reason with which a call fails if it still exceeds a quota after waiting.
+    throttled_as: Reason = Reason.THROTTLED
+    #: True if an overloaded node serves the call before the other calls of clients.
+    urgent: bool = False
+    #: Replaces the port's size limit of a request. A higher limit also needs ``parse``.
+    request_bytes_max: int | None = None
+    #: The path of an HTTP route that calls this method. The same login and size limit apply to it.
+    http_path: str = ""
 
     def audit_line(self, request: Any | None, caller: Caller, names: Names) -> AuditLine:
         """Begin the audit line of a call. ``request`` is None if it could not be parsed."""

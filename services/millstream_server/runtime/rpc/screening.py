@@ -1,7 +1,7 @@
 """Decides from its headers alone how to serve a request on a connection that has not logged in.
 
-The transport's ``pending_logins`` describes the limits of such a connection. The table of calls still
-authenticates every call, so a mistake here cannot grant access.
+The transport's ``pending_logins`` describes the limits of such a connection. The table of calls
+still authenticates every call, so a mistake here cannot grant access.
 """
 
 from functools import partial
@@ -11,7 +11,6 @@ import grpc
 
 from millstream.transport.header_fields import Fields
 from millstream_protocol.errors import ServiceError
-from millstream_server.logs.ingestion.otlp.services import METHODS
 from millstream_server.runtime.network.node_secret import NODE_PROOF
 from millstream_server.runtime.rpc.callers import Callers, Context
 from millstream_server.runtime.rpc.errors import code_and_trailers
@@ -73,8 +72,7 @@ async def screen(
     bytes_max = 0
     handler: Handler | None = None
     if http_method == b"POST":
-        method = path.decode("latin-1")
-        method = METHODS.get(method.partition("?")[0], method)
+        method = table.method_at(path.decode("latin-1"))
         try:
             if await table.logs_in(callers, method, cast("Context", _Credentials(fields, peer))):
                 return None

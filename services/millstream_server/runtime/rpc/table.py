@@ -65,7 +65,7 @@ class CallTable:
 
     def __init__(
         self,
-        server: grpc.aio.Server,
+        server: grpc.aio.Server | None = None,
         registry: CollectorRegistry | None = None,
         *,
         callers: Callers | None = None,
@@ -84,12 +84,17 @@ class CallTable:
         self.throttle: Throttle | None = None
         #: The full names of the services that were added.
         self.services: list[str] = []
-        self._servers = [(server, callers or Callers())]
+        #: The rows, by the path of their gRPC method.
+        self.rows: dict[str, Row] = {}
+        #: The size limits that differ from the port's, by gRPC or HTTP path.
+        self.request_bytes_max: dict[str, int] = {}
+        self._methods_by_http_path: dict[str, str] = {}
+        self._servers = [] if server is None else [(server, callers or Callers())]
         self._wrappers: dict[str, _Wrapper] = {}
 
     def add_server(self, server: grpc.aio.Server, callers: Callers) -> None:
         """Serve the table on another server too. Call this before ``add``."""
-        assert not self.services
+        assert not self.rows
         self._servers.append((server, callers))
 
     def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
@@ -99,13 +104,36 @@ class CallTable:
             for name, row in service.rows.items()
         }
         self._wrappers |= {service.path(name): wrapper for name, wrapper in wrappers.items()}
+        for name, row in service.rows.items():
+            self._index(service.path(name), row)
         for server, callers in self._servers:
-            handlers = {name: one.method_handler(callers) for name, one in wrappers.items()}
+            handlers = {name: wrapper.method_handler(callers) for name, wrapper in wrappers.items()}
             server.add_generic_rpc_handlers(
                 (grpc.method_handlers_generic_handler(service.name, handlers),)
             )
             server.add_registered_method_handlers(service.name, handlers)
         self.services.append(service.name)
+
+    def add_unserved(self, service_name: str, row: Row, message: str) -> None:
+        """Reject the calls of a method with UNSUPPORTED and this message, unless ``add`` serves the
+        method later. The rejection needs no login."""
+        self._index(f"/{service_name}/{row.method}", row)
+        # The handler of a stream of requests starts before the request is decompressed.
+        handler: Any = grpc.stream_unary_rpc_method_handler(partial(_reject_unserved, message))
+        for server, _ in self._servers:
+            server.add_registered_method_handlers(service_name, {row.method: handler})
+
+    def _index(self, path: str, row: Row) -> None:
+        self.rows[path] = row
+        if row.http_path:
+            self._methods_by_http_path[row.http_path] = path
+        if row.request_bytes_max is not None:
+            for limited in filter(None, (path, row.http_path)):
+                self.request_bytes_max[limited] = row.request_bytes_max
+
+    def method_at(self, path: str) -> str:
+        """Return the path of the gRPC method that a POST request to ``path`` calls."""
+        return self._methods_by_http_path.get(path.partition("?")[0], path)
 
     def is_open(self, path: str) -> bool:
         """Return True if the method exists, and needs no login."""
@@ -309,6 +337,10 @@ class _Wrapper:
                 "sent: request less data per call",
             )
         return data
+
+
+async def _reject_unserved(message: str, _requests: object, context: Context) -> None:
+    await abort(context, ServiceError(Reason.UNSUPPORTED, message))
 
 
 def _not_a_node(caller: Caller) -> ServiceError:

@@ -1,4 +1,4 @@
-"""Runs a call of gRPC-Web, Connect or OTLP/HTTP through the same table of calls as gRPC."""
+"""Runs an HTTP request through the same table of calls as gRPC."""
 
 import asyncio
 from contextlib import suppress
@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any, Protocol
 
 import grpc
+from msgspec import Struct
 
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
@@ -14,11 +15,26 @@ from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.transport.client_tasks import current_share
 from millstream_server.runtime.transport.exchange import Exchange, Request
 from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
+from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.statuses import Status
 
 # How long a response waits for a body that is discarded. Some clients report a network error if the
 # response arrives while they are still sending.
 _DISCARD_S = 5.0
+
+
+class WebContext(Struct):
+    """One HTTP request on a gRPC port, as the handler of a route receives it."""
+
+    request: Request
+    exchange: Exchange
+    #: The headers that the response must include.
+    fields: Fields
+    find_handler: FindHandler
+    body_timeout_s: float
+    #: The listener's threads for converting messages, and for decompressing bodies.
+    converter: Converter
+    decompressor: Converter
 
 
 class Translation(Protocol):
@@ -43,20 +59,22 @@ class Translation(Protocol):
 class WebCall:
     """Both the ``CallConnection`` and the ``CallStream`` of one ``ServerCall``."""
 
-    def __init__(self, request: Request, method: str, translation: Translation) -> None:
+    def __init__(self, context: WebContext, method: str, translation: Translation) -> None:
         """``method`` is the path of the gRPC method."""
         self.loop = asyncio.get_running_loop()
-        self.peer = request.peer
-        self.auth_context = request.auth_context
-        self._request = request
+        self.peer = context.request.peer
+        self.auth_context = context.request.auth_context
+        self._context = context
+        self._request = context.request
         self._method = method
         self._translation = translation
         self._message: bytes | None = b""
         self._first_metadata: Fields = []
         self._ended = asyncio.Event()
 
-    async def run(self, exchange: Exchange, find_handler: FindHandler, patience_s: float) -> None:
-        """Read the request, waiting up to ``patience_s`` for its body, and serve it."""
+    async def run(self) -> None:
+        """Read the request, and serve it."""
+        find_handler = self._context.find_handler
         begin_s = self.loop.time()
         timeout_s = None
         if (anonymous := self._request.anonymous) is not None:
@@ -64,7 +82,7 @@ class WebCall:
         try:
             timeout_s = self._translation.timeout_s()
             async with asyncio.timeout(timeout_s):
-                self._message = await self._read(exchange, patience_s)
+                self._message = await self._read(self._context.exchange)
         except ServiceError as error:
             find_handler = partial(_rejecting, find_handler, without_tracebacks(error))
         except MessageFault as fault:
@@ -88,13 +106,13 @@ class WebCall:
             await self._ended.wait()
             raise
 
-    async def _read(self, exchange: Exchange, patience_s: float) -> bytes:
+    async def _read(self, exchange: Exchange) -> bytes:
         if (anonymous := self._request.anonymous) is not None and not anonymous.bytes_max:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_DISCARD_S):
                     await exchange.body()
             return b""
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(self._context.body_timeout_s):
             data = await exchange.body()
         return await self._translation.request(data)
 
@@ -116,7 +134,12 @@ class WebCall:
         self._first_metadata = metadata
 
     def send_status(
-        self, stream: "WebCall", code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
+        self,
+        stream: "WebCall",
+        code: grpc.StatusCode,
+        details: str,
+        metadata: Fields,
+        trailers_only: bool,
     ) -> None:
         """See ``CallConnection``."""
         self._translation.end(Status(code, details, self._first_metadata + metadata))

@@ -7,6 +7,7 @@ from millstream.transport.header_fields import Fields
 from millstream_server.runtime.network.addresses import is_loopback
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.transport.exchange import Exchange, Request
+from millstream_server.runtime.web.call import WebContext
 from millstream_server.runtime.web.console_origins import ConsoleOrigins, host_of
 from millstream_server.runtime.web.response import respond_text
 from millstream_server.runtime.web.static_files import StaticFile, accepts_gzip, read_files
@@ -36,9 +37,10 @@ class Console:
         self._folder = folder
         self._loading: asyncio.Future[dict[bytes, StaticFile] | OSError] | None = None
 
-    async def answer(self, request: Request, exchange: Exchange, on_refused: OnRefused) -> None:
+    async def serve(self, on_refused: OnRefused, context: WebContext) -> None:
         """Send the requested file. An unknown path is not reported to ``on_refused``, because
         browsers request paths such as /favicon.ico on their own."""
+        request, exchange = context.request, context.exchange
         authority = authority_of(request)
         fields = self._security_fields(authority)
         if not self.origins.may_load(authority):

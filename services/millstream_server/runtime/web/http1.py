@@ -44,14 +44,14 @@ class Http1Connection(Accepted):
         limits: Limits,
         held: HeldBytes,
         share: Share,
-        patience_s: float,
-        answer: HttpHandler,
+        idle_timeout_s: float,
+        handler: HttpHandler,
         on_lost: Callable[[Accepted], None],
         on_refused: Callable[[str, str], None],
         pending_logins: PendingLogins | None,
     ) -> None:
-        """The connection is closed after ``patience_s`` without a request. With ``pending_logins``, its
-        requests are screened until one has valid credentials."""
+        """The connection is closed after ``idle_timeout_s`` without a request. With
+        ``pending_logins``, its requests are screened until one has valid credentials."""
         self._pending_logins = pending_logins
         self._pending_login: PendingLogin | None = None
         # True while a request is screened. Nothing is read or parsed meanwhile.
@@ -61,8 +61,8 @@ class Http1Connection(Accepted):
         self._share = share
         # True while input waits for a round of the time budget. No more is read meanwhile.
         self._deferred = False
-        self._patience_s = patience_s
-        self._answer = answer
+        self._idle_timeout_s = idle_timeout_s
+        self._handler = handler
         self._on_lost = on_lost
         self._on_refused = on_refused
         self._loop = asyncio.get_running_loop()
@@ -82,7 +82,7 @@ class Http1Connection(Accepted):
         # True if no request is served after the current one.
         self._last = False
         # True once input is dropped. It is still read, to detect that the client disconnects.
-        self._deaf = False
+        self._discards_input = False
 
     # asyncio's side
 
@@ -102,7 +102,7 @@ class Http1Connection(Accepted):
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
-        if self._deaf:
+        if self._discards_input:
             return
         self._http.receive_data(bytes(self._buffer[:nbytes]))
         if self._share.budget.behind:
@@ -130,11 +130,11 @@ class Http1Connection(Accepted):
     # Requests
 
     def _parse(self) -> None:
-        while not (self._deaf or self._screening):
+        while not (self._discards_input or self._screening):
             try:
                 event = self._http.next_event()
             except h11.RemoteProtocolError as error:
-                self._refuse(error.error_status_hint, str(error))
+                self._reject(error.error_status_hint, str(error))
                 return
             if isinstance(event, h11.Request):
                 self._begin(event)
@@ -144,7 +144,7 @@ class Http1Connection(Accepted):
                 self._arrived.set()
             elif event is h11.PAUSED:
                 # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
-                self._deaf = True
+                self._discards_input = True
             else:
                 return
             if self._share.budget.time_is_up():
@@ -167,7 +167,7 @@ class Http1Connection(Accepted):
         fields = list(head.headers)
         if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
             # A proxy might disagree about where the body ends (RFC 9112, section 6.1).
-            self._refuse(400, "the request has both content-length and transfer-encoding")
+            self._reject(400, "the request has both content-length and transfer-encoding")
             return
         self._idle.cancel()
         self._arrived.clear()
@@ -178,7 +178,7 @@ class Http1Connection(Accepted):
         if self._pending_login is None:
             self._accept(request)
         elif list_bytes(fields) > HEADER_LIST_BYTES_MAX:
-            self._refuse(431, f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes")
+            self._reject(431, f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes")
         elif self._pending_login.is_stalled():
             self._on_refused(self._peer, STALLED)
             self.close()
@@ -213,7 +213,11 @@ class Http1Connection(Accepted):
 
     async def _serve(self, request: Request) -> None:
         await self._writable.wait()  # responses that are not read must not pile up
-        await self._answer(request, self)
+        try:
+            await self._handler(request, self)
+        except Exception:
+            self.close()  # no timer runs while a request is served
+            raise
 
     def _hold(self, data: bytes) -> None:
         if not self._body.bytes_max:  # the body is discarded
@@ -225,7 +229,7 @@ class Http1Connection(Accepted):
                 )
             self._body.feed(memoryview(data))
         except MessageFault as fault:
-            self._fault, self._deaf = without_tracebacks(fault), True
+            self._fault, self._discards_input = without_tracebacks(fault), True
             self._drop_body()  # at once, or all other arriving requests would be rejected too
             self._arrived.set()
         else:
@@ -237,7 +241,7 @@ class Http1Connection(Accepted):
         self._body_bytes = 0
         self._body.clear()
 
-    def _refuse(self, status: int, why: str) -> None:
+    def _reject(self, status: int, why: str) -> None:
         reason = shortened(f"HTTP/1.1: {why}")
         self._on_refused(self._peer, reason)
         self._abandon()
@@ -264,7 +268,7 @@ class Http1Connection(Accepted):
 
     def respond(self, status: int, fields: Fields) -> None:
         """See ``Exchange``."""
-        if self._last or self._deaf or self._http.their_state is not h11.DONE:
+        if self._last or self._discards_input or self._http.their_state is not h11.DONE:
             fields = [*fields, (b"connection", b"close")]
         reason = responses.get(status, "")
         self._send(h11.Response(status_code=status, headers=fields, reason=reason))
@@ -284,15 +288,15 @@ class Http1Connection(Accepted):
         self._drop_body()
         self._idle.cancel()
         self._begin_idling()
-        if self._deaf or self._http.their_state is h11.SEND_BODY:
+        if self._discards_input or self._http.their_state is h11.SEND_BODY:
             # Closing while the client is sending would reset the connection before the client has
             # read the error.
-            self._deaf = True
+            self._discards_input = True
             if self._transport.can_write_eof():
                 with suppress(OSError):  # the client is gone
                     self._transport.write_eof()
         elif self._last or self._http.our_state is not h11.DONE:
-            self._hang_up()
+            self._close_when_sent()
         else:
             self._http.start_next_cycle()
 
@@ -304,7 +308,7 @@ class Http1Connection(Accepted):
 
     def _begin_idling(self) -> None:
         unsent = self._transport.get_write_buffer_size()
-        self._idle = self._loop.call_later(self._patience_s, self._idled, unsent)
+        self._idle = self._loop.call_later(self._idle_timeout_s, self._idled, unsent)
 
     def _idled(self, unsent_before: int) -> None:
         if self._transport.get_write_buffer_size() < unsent_before:
@@ -320,21 +324,21 @@ class Http1Connection(Accepted):
         """See ``Accepted``."""
         self._last = True
         if self._http.our_state not in (h11.SEND_RESPONSE, h11.SEND_BODY):
-            self._hang_up()
+            self._close_when_sent()
 
-    def _hang_up(self) -> None:
+    def _close_when_sent(self) -> None:
         """Close once everything is sent."""
-        self._deaf = True
+        self._discards_input = True
         if not self._transport.is_closing():
             self._transport.close()
 
     def close(self) -> None:
         """See ``Accepted``."""
-        self._deaf = True
+        self._discards_input = True
         self._transport.abort()
 
     def _abandon(self) -> None:
-        self._deaf = True
+        self._discards_input = True
         self._drop_body()
         for task in self._tasks:
             task.cancel()

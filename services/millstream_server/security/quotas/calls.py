@@ -3,16 +3,10 @@
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.access import Operation
-from millstream_server.runtime.rpc.account import BYTES_IN, REQUESTS, SEARCH_TIME, WRITING
+from millstream_server.runtime.rpc.account import BYTES_IN, REQUESTS
 from millstream_server.runtime.rpc.callers import ANY_NODE, Caller, Context
 from millstream_server.runtime.rpc.rows import Row
 from millstream_server.security.quotas.accounts import Accounts
-
-# Throttling must not cause a rebalance or a restart, or prevent the repair of a wrong quota.
-_EXEMPT = frozenset({"Session", "Check", "Watch", "AlterQuotas", "ListQuotas"})
-# The quotas that the start of a call waits for, if they are not only ``REQUESTS``. A Produce stream
-# waits for its quotas itself, without a time limit.
-_AWAITED = {"Publish": WRITING, "Export": WRITING, "Search": (REQUESTS, SEARCH_TIME), "Produce": ()}
 
 
 class CallQuotas:
@@ -28,16 +22,15 @@ class CallQuotas:
 
     async def admit(self, caller: Caller, row: Row, context: Context, size: int) -> Caller:
         """See ``Throttle``."""
-        if row.method in _EXEMPT or _is_node(caller, context):
+        if row.quotas is None or _is_node(caller, context):
             return caller
         account = self._accounts.of(caller)
         if account.limited:
             try:
                 account.connect(caller.address)
-                awaited = _AWAITED.get(row.method, (REQUESTS,))
-                await account.admit(awaited, size, context.time_remaining())
+                await account.admit(row.quotas, size, context.time_remaining())
             except ServiceError as error:
-                raise _for_exporters(error) if row.method == "Export" else error from None
+                raise _with_reason(error, row.throttled_as) from None
             account.charge(REQUESTS, 1)
             if row.operation is Operation.WRITE:
                 account.charge(BYTES_IN, size)
@@ -53,10 +46,9 @@ def _is_node(caller: Caller, context: Context) -> bool:
     return str(agent).startswith(NODE_AGENT)
 
 
-def _for_exporters(error: ServiceError) -> ServiceError:
-    """Every OTLP exporter retries after UNAVAILABLE, but some drop logs after THROTTLED."""
+def _with_reason(error: ServiceError, reason: Reason) -> ServiceError:
     return ServiceError(
-        Reason.UNAVAILABLE,
+        reason,
         error.message,
         error.metadata,
         indeterminate=False,

@@ -285,9 +285,11 @@ def _altered_quotas(request: pb.AlterQuotasRequest, names: Names) -> dict[str, A
     }
 
 
-def _on_cluster(method: str, handler: Any, operation: Operation, details: Any = None) -> Row:
+def _on_cluster(
+    method: str, handler: Any, operation: Operation, details: Any = None, **options: Any
+) -> Row:
     audit = None if details is None else Audit(details=details)
-    return Row(method, handler, operation, always(CLUSTER), audit)
+    return Row(method, handler, operation, always(CLUSTER), audit, **options)
 
 
 SECURITY_SERVICE = Service(
@@ -329,8 +331,15 @@ SECURITY_SERVICE = Service(
     ),
     _on_cluster("ListAcls", SecurityServicer.list_acls, Operation.DESCRIBE),
     _on_cluster("CheckAccess", SecurityServicer.check_access, Operation.DESCRIBE),
+    # Throttling must not prevent the repair of a wrong quota.
     _on_cluster(
-        "AlterQuotas", SecurityServicer.alter_quotas, Operation.ALTER_CONFIGS, _altered_quotas
+        "AlterQuotas",
+        SecurityServicer.alter_quotas,
+        Operation.ALTER_CONFIGS,
+        _altered_quotas,
+        quotas=None,
     ),
-    _on_cluster("ListQuotas", SecurityServicer.list_quotas, Operation.DESCRIBE_CONFIGS),
+    _on_cluster(
+        "ListQuotas", SecurityServicer.list_quotas, Operation.DESCRIBE_CONFIGS, quotas=None
+    ),
 )

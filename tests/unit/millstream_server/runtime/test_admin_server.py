@@ -54,9 +54,9 @@ async def test_long_responses_are_compressed_for_clients_that_accept_gzip() -> N
     for accepted, packs in (
         ("gzip", True), ("deflate, gzip;q=1.0, *;q=0.5", True), ("gzip;q=0, br", False),
     ):  # fmt: skip
-        request = f"GET /metrics HTTP/1.1\r\nAccept-Encoding: {accepted}\r\n\r\n"
+        request = f"GET /metrics HTTP/1.0\r\nAccept-Encoding: {accepted}\r\n\r\n"
         head, _, body = (await ask(port, request.encode())).partition(b"\r\n\r\n")
-        assert (b"Content-Encoding: gzip" in head) == packs
+        assert (b"content-encoding: gzip" in head) == packs
         assert (gzip.decompress(body) if packs else body) == plain
         assert (len(body) < len(plain) / 5) == packs
     await admin.stop()
@@ -73,19 +73,29 @@ async def test_a_node_has_started_before_it_is_ready() -> None:
     await admin.stop()
 
 
-async def test_malformed_requests_get_no_response_and_break_nothing() -> None:
+async def test_malformed_requests_are_rejected_and_break_nothing() -> None:
     admin = AdminServer(CollectorRegistry(), lambda: True)
     port = await admin.start("127.0.0.1", 0)
-    assert await ask(port, b"POST /metrics HTTP/1.1\r\n\r\n") != b""
-    assert await ask(port, b"\x00" * 70_000) == b""
+    assert await ask(port, b"POST /metrics HTTP/1.0\r\n\r\n") != b""
+    assert (await ask(port, b"\x00" * 100)).startswith(b"HTTP/1.1 400")
     assert (await get(port, "/healthz"))[0] == 200
+    await admin.stop()
+
+
+async def test_a_client_that_closes_its_side_after_the_request_gets_the_response() -> None:
+    admin = AdminServer(CollectorRegistry(), lambda: True)
+    reader, writer = await asyncio.open_connection("127.0.0.1", await admin.start("127.0.0.1", 0))
+    writer.write(b"HEAD /metrics HTTP/1.0\r\n\r\n")
+    writer.write_eof()
+    assert (await reader.read()).startswith(b"HTTP/1.1 200")
+    writer.close()
     await admin.stop()
 
 
 async def test_an_exporter_and_a_client_learn_that_they_use_the_admin_port() -> None:
     admin = AdminServer(CollectorRegistry(), lambda: True)
     port = await admin.start("127.0.0.1", 0)
-    response = await ask(port, b"POST /v1/logs HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")
+    response = await ask(port, b"POST /v1/logs HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}")
     assert response.startswith(b"HTTP/1.1 405")
     assert b"this is the admin port" in response
     async with Channel(f"127.0.0.1:{port}") as channel:
@@ -117,5 +127,5 @@ async def test_all_addresses_means_ipv4_and_ipv6(everywhere: str) -> None:
     admin = AdminServer(CollectorRegistry(), lambda: True)
     port = await admin.start(everywhere, 0)
     for host in ("127.0.0.1", "::1"):
-        assert b" 200 " in await ask(port, b"GET /healthz HTTP/1.1\r\n\r\n", host)
+        assert b" 200 " in await ask(port, b"GET /healthz HTTP/1.0\r\n\r\n", host)
     await admin.stop()

@@ -4,9 +4,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from millstream_server.runtime.rpc.health import HEALTH_SERVICE
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.transport.server_call import Priority
+from tests.fakes.services import PUBLIC_SERVICES
 
+ROWS = {
+    service.path(name): row
+    for service in (*PUBLIC_SERVICES, HEALTH_SERVICE)
+    for name, row in service.rows.items()
+}
 RAFT = "/millstream_server.v1.RaftService/SendMessages"
 PUBLISH = "/millstream.v1.BrokerService/Publish"
 NODE = "millstream-node millstream-transport"
@@ -26,7 +33,8 @@ NODE = "millstream-node millstream-transport"
 )
 def test_only_nodes_and_heartbeats_go_before_other_clients(method, agent, is_node, expected):
     call = SimpleNamespace(method=method, invocation_metadata=lambda: {"user-agent": agent}.items())
-    assert priority_of(SimpleNamespace(node_id=lambda _: 2 if is_node else None), call) is expected
+    callers = SimpleNamespace(node_id=lambda _: 2 if is_node else None)
+    assert priority_of(ROWS, callers, call) is expected
 
 
 @pytest.mark.parametrize(
@@ -35,4 +43,5 @@ def test_only_nodes_and_heartbeats_go_before_other_clients(method, agent, is_nod
 def test_only_a_node_may_call_in_the_name_of_another_client(is_node, expected):
     metadata = (("user-agent", NODE), ("millstream-client", "ipv4:127.0.0.1:1"))
     call = SimpleNamespace(method=PUBLISH, invocation_metadata=lambda: metadata)
-    assert priority_of(SimpleNamespace(node_id=lambda _: 2 if is_node else None), call) is expected
+    callers = SimpleNamespace(node_id=lambda _: 2 if is_node else None)
+    assert priority_of(ROWS, callers, call) is expected

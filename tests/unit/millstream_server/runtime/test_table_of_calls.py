@@ -8,7 +8,7 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
 
 import millstream.v1
 import millstream_protocol.v1
-from millstream_server.broker.servicer import OTLP_LOGS_SERVICE
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
 from millstream_server.runtime.rpc.access import (
     ANY_GROUP,
     ANY_TOPIC,

@@ -1,1 +1,1 @@
-"""Receives OpenTelemetry logs over OTLP, converts them to records and publishes them."""
+"""Receives OpenTelemetry logs over OTLP. ``receiver`` connects the other modules to a node."""

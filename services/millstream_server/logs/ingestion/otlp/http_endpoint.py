@@ -2,154 +2,85 @@
 
 import re
 import threading
+from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 import grpc
 
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
 from millstream_server.logs.ingestion.otlp.http_responses import (
     as_json,
     http_status_of,
     retry_fields,
 )
-from millstream_server.logs.ingestion.otlp.services import (
-    EXPORT_BYTES_MAX,
-    LOGS_METHOD,
-    LOGS_PATH,
-    METHODS,
-)
+from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.rejections import Rejections
 from millstream_server.runtime.rpc.encodings import ENCODINGS
-from millstream_server.runtime.rpc.refused_peers import OnExportRefused
-from millstream_server.runtime.transport.exchange import Exchange, Request
-from millstream_server.runtime.transport.server_call import FindHandler
-from millstream_server.runtime.web.call import WebCall
-from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.transport.exchange import Request
+from millstream_server.runtime.web.call import WebCall, WebContext
 from millstream_server.runtime.web.response import JSON, respond_whole
+from millstream_server.runtime.web.routes import HttpError, Route, path_of
 from millstream_server.runtime.web.statuses import Status
 
-if TYPE_CHECKING:
-    from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
-
+LOGS_PATH = "/v1/logs"
 _PROTOBUF = b"application/x-protobuf"
 _RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
 
 
-def is_otlp(request: Request) -> bool:
-    """True for a request to a path of OTLP, and for one that looks like an export to a wrong
-    path."""
-    return _path(request) in METHODS or (
-        _content_type(request) in (_PROTOBUF, JSON) and not _RPC_PATH.match(request.path)
+def routes_of(methods: Mapping[str, str], rejections: Rejections) -> list[Route[WebContext]]:
+    """Return the routes that call the gRPC method of each path, and a route for wrong paths."""
+
+    def reject(context: WebContext, rejection: HttpError) -> None:
+        _Export(context, rejections).fail(rejection.http_status, Status.of(rejection.error))
+
+    routes = [
+        Route(path, {b"POST": partial(_export, method, rejections)}, reject)
+        for path, method in methods.items()
+    ]
+    return [*routes, Route(_looks_like_export, {b"POST": _reject_path}, reject)]
+
+
+def _looks_like_export(request: Request) -> bool:
+    return not _RPC_PATH.match(request.path) and _content_type(request) in (_PROTOBUF, JSON)
+
+
+async def _reject_path(context: WebContext) -> None:
+    raise HttpError(
+        404,
+        Reason.INVALID_REQUEST,
+        f"the path {path_of(context.request)!r} does not exist: send OTLP logs to {LOGS_PATH}. "
+        "Exporters append this path to OTEL_EXPORTER_OTLP_ENDPOINT, but use "
+        "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT as it is",
     )
 
 
-class OtlpEndpoint:
-    """Handles the requests for which ``is_otlp`` is true."""
-
-    def __init__(
-        self, converter: Converter, on_refused: OnExportRefused, patience_s: float
-    ) -> None:
-        """See ``WebFront``."""
-        self._converter = converter
-        # A thread of its own, so that compressed Protobuf does not wait for the conversion of JSON.
-        # It is only one, because a small body may expand to the largest size.
-        self._unpacker = Converter(class_bounds_bytes=())
-        self._on_refused = on_refused
-        self._patience_s = patience_s
-
-    def close(self) -> None:
-        """Stop the thread that decompresses."""
-        self._unpacker.close()
-
-    async def answer(
-        self, find_handler: FindHandler, request: Request, exchange: Exchange, fields: Fields
-    ) -> None:
-        """Serve a POST request. The response includes the header ``fields``."""
-        method, encoding = METHODS.get(_path(request)), _encoding(request)
-        if method is None:
-            http_status = 404
-            why = (
-                f"the path {_path(request)!r} does not exist: send OTLP logs to {LOGS_PATH}. "
-                "Exporters append this path to OTEL_EXPORTER_OTLP_ENDPOINT, but use "
-                "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT as it is"
-            )
-        elif _content_type(request) not in (_PROTOBUF, JSON):
-            http_status = 415
-            why = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
-        elif encoding != b"identity" and encoding not in ENCODINGS:
-            http_status, known = 415, b", ".join(ENCODINGS)
-            why = f"content-encoding must be one of identity, {known.decode()}"
-            fields = [*fields, (b"accept-encoding", known)]
-        else:
-            reply = _Reply(request, exchange, fields, self._on_refused)
-            export = _Export(
-                method, ENCODINGS.get(encoding), reply, self._unpacker, self._converter
-            )
-            await WebCall(request, method, export).run(exchange, find_handler, self._patience_s)
-            return
-        error = ServiceError(Reason.INVALID_REQUEST, why)
-        self.reject(request, exchange, fields, http_status, error)
-
-    def reject(
-        self,
-        request: Request,
-        exchange: Exchange,
-        fields: Fields,
-        http_status: int,
-        error: ServiceError,
-    ) -> None:
-        """Respond to a request that does not become a call."""
-        _Reply(request, exchange, fields, self._on_refused).fail(http_status, Status.of(error))
-
-
-class _Reply:
-    """Sends the response in the encoding of its request."""
-
-    def __init__(
-        self,
-        request: Request,
-        exchange: Exchange,
-        fields: Fields,
-        on_refused: OnExportRefused,
-    ) -> None:
-        self.is_json = _content_type(request) != _PROTOBUF
-        self._exchange = exchange
-        self._fields = fields
-        #: Reports a rejection, given its reason and the ``records`` of ``note_export``.
-        self.note = partial(on_refused, request.peer, METHODS.get(_path(request), ""))
-
-    def send(self, http_status: int, body: bytes, fields: Fields) -> None:
-        content_type = JSON if self.is_json else _PROTOBUF
-        respond_whole(self._exchange, http_status, self._fields + fields, content_type, body)
-
-    def fail(self, http_status: int, status: Status) -> None:
-        """Send an error. A permanent one is also reported."""
-        proto = status.proto
-        retry = retry_fields(http_status, proto)
-        if not retry:
-            self.note(status.message, 0)
-        body = as_json(proto) if self.is_json else proto.SerializeToString()
-        self.send(http_status, body, retry)
+async def _export(method: str, rejections: Rejections, context: WebContext) -> None:
+    if _content_type(context.request) not in (_PROTOBUF, JSON):
+        message = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
+        raise HttpError(415, Reason.INVALID_REQUEST, message)
+    if (encoding := _encoding(context.request)) != b"identity" and encoding not in ENCODINGS:
+        known = b", ".join(ENCODINGS)
+        context.fields.append((b"accept-encoding", known))
+        message = f"content-encoding must be one of identity, {known.decode()}"
+        raise HttpError(415, Reason.INVALID_REQUEST, message)
+    await WebCall(context, method, _Export(context, rejections, ENCODINGS.get(encoding))).run()
 
 
 class _Export:
-    """Implements ``Translation``."""
+    """Implements ``Translation``. The response has the content type of the request."""
 
     def __init__(
-        self,
-        method: str,
-        decompress: Decompress | None,
-        reply: _Reply,
-        unpacker: Converter,
-        converter: Converter,
+        self, context: WebContext, rejections: Rejections, decompress: Decompress | None = None
     ) -> None:
-        self._method = method
+        self._context = context
+        self._peer = context.request.peer
+        self._rejections = rejections
         self._decompress = decompress
-        self._reply = reply
-        self._unpacker = unpacker
-        self._converter = converter
+        self._of_logs = path_of(context.request) == LOGS_PATH
+        self._is_json = _content_type(context.request) != _PROTOBUF
         self._json: JsonExport | None = None
         self._response = b""
 
@@ -157,29 +88,26 @@ class _Export:
         """OTLP/HTTP has no header for a timeout."""
 
     async def request(self, body: bytes) -> bytes:
-        if self._method != LOGS_METHOD:  # the call fails, whatever the body contains
+        if not self._of_logs:  # the call fails, whatever the body contains
             return b""
         if self._decompress is not None:
-            body = await self._unpacked(self._decompress, body)
-        if not self._reply.is_json:
+            body = await self._decompressed(self._decompress, body)
+        if not self._is_json:
             return body
-        # A node without the broker role does not load OpenTelemetry's messages at its start.
-        from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
-
         abandoned = threading.Event()
         convert = partial(JsonExport, is_abandoned=abandoned.is_set)
         try:
-            self._json = await self._converter.request(convert, body)
+            self._json = await self._context.converter.request(convert, body)
         finally:
             abandoned.set()
         return self._json.take_request()
 
-    async def _unpacked(self, decompress: Decompress, body: bytes) -> bytes:
+    async def _decompressed(self, decompress: Decompress, body: bytes) -> bytes:
         try:
             small = decompress_if_small(decompress, body, EXPORT_BYTES_MAX)
             if small is not None:
                 return small
-            return await self._unpacker.request(
+            return await self._context.decompressor.request(
                 lambda data: decompress(data, EXPORT_BYTES_MAX), body, slow=True
             )
         except MessageFault as fault:
@@ -198,17 +126,28 @@ class _Export:
 
     def end(self, status: Status) -> None:
         if status.code is not grpc.StatusCode.OK:
-            self._reply.fail(http_status_of(status), status)
+            self.fail(http_status_of(status), status)
         elif self._json is None:
-            self._reply.send(200, self._response, [])
+            self._respond(200, self._response, [])
         else:
             if self._json.rejected:  # the broker has not seen these records
-                self._reply.note(self._json.first_problem, self._json.rejected)
-            self._reply.send(200, as_json(self._json.response(self._response)), [])
+                self._rejections.note_records(
+                    self._peer, self._json.rejected, self._json.first_problem
+                )
+            self._respond(200, as_json(self._json.response(self._response)), [])
 
+    def fail(self, http_status: int, status: Status) -> None:
+        """Send an error. A permanent one is also reported."""
+        proto = status.proto
+        retry = retry_fields(http_status, proto)
+        if not retry:
+            self._rejections.note_export(self._peer, status.message, of_logs=self._of_logs)
+        body = as_json(proto) if self._is_json else proto.SerializeToString()
+        self._respond(http_status, body, retry)
 
-def _path(request: Request) -> str:
-    return request.path.partition(b"?")[0].decode("latin-1")
+    def _respond(self, http_status: int, body: bytes, fields: Fields) -> None:
+        context, content_type = self._context, JSON if self._is_json else _PROTOBUF
+        respond_whole(context.exchange, http_status, context.fields + fields, content_type, body)
 
 
 def _content_type(request: Request) -> bytes:

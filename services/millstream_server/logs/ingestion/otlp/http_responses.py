@@ -14,7 +14,7 @@ from millstream_server.runtime.web.statuses import Status
 
 # Exporters retry after these statuses and after 502. After any other, they drop the records.
 _RETRIED = frozenset({429, 503, 504})
-# Node's exporter makes five retries, which then span its timeout of ten seconds.
+# Node's exporter makes five retries, which then cover its timeout of ten seconds.
 _RETRY_AFTER_S_MIN = 2
 # The statuses that differ from those of Connect.
 _BY_REASON: dict[str, int] = {

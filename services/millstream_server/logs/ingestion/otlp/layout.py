@@ -8,9 +8,11 @@ from itertools import cycle
 from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.services import EXPORT_RECORDS_MAX
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
+# Collectors send large batches, and drop a batch that is rejected.
+EXPORT_BYTES_MAX = 64 * 1024 * 1024
+EXPORT_RECORDS_MAX = 4_000_000
 # Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
 _REPEATED_BYTES_MAX = 1_000_000_000
 # Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the

@@ -37,7 +37,7 @@ _encode_compactly = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(rep
 def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dict[str, object]]:
     """Return the attributes of a resource as header values, and the core fields that it adds to
     each of its lines."""
-    headers = {one.key: _header_value(one.value) for one in resource.attributes}
+    headers = {pair.key: _header_value(pair.value) for pair in resource.attributes}
     return headers, _origin(_object(resource.attributes))
 
 
@@ -138,14 +138,14 @@ def _time(time_ns: int) -> str:
     return f"{_second(seconds)}.{rest_ns:09}Z"
 
 
-@lru_cache(maxsize=256)  # the records of one export usually span only a few seconds
+@lru_cache(maxsize=256)  # the records of one export usually cover only a few seconds
 def _second(seconds: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
     # Slicing copies the repeated field to a list, which is much faster to iterate over.
-    return {one.key: _plain(one.value) for one in pairs[:]} if pairs else {}
+    return {pair.key: _plain(pair.value) for pair in pairs[:]} if pairs else {}
 
 
 def _plain(value: AnyValue) -> object:
@@ -155,7 +155,7 @@ def _plain(value: AnyValue) -> object:
         case "string_value":
             return value.string_value
         case "array_value":
-            return [_plain(one) for one in value.array_value.values]
+            return [_plain(element) for element in value.array_value.values]
         case "kvlist_value":
             return _object(value.kvlist_value.values)
         case "bytes_value":

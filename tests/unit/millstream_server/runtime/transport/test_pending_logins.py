@@ -45,7 +45,7 @@ class Port:
         def note(peer, reason):
             self.refused.append(reason)
 
-        server = Server(on_refused=note, web=WebFront((), note, lambda *_: None))
+        server = Server(on_refused=note, web=WebFront((), note))
         handlers = {"Mirror": grpc.stream_stream_rpc_method_handler(mirror)}
         server.add_registered_method_handlers("test.Service", handlers)
         server.require_login(self.screen)

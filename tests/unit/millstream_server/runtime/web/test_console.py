@@ -10,6 +10,7 @@ import tracemalloc
 from functools import partial
 
 import pytest
+from prometheus_client import CollectorRegistry
 
 from millstream.transport.frames import (
     DATA,
@@ -22,7 +23,9 @@ from millstream.transport.frames import (
     settings_frame,
     window_update,
 )
+from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
 from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.pending_logins import STALLED
@@ -65,7 +68,9 @@ class Port:
 
     def __init__(self, console):
         self.refused = []
-        front = WebFront(["https://app.example"], self._note, lambda *_: None, console=console)
+        registry = CollectorRegistry()
+        routes = OtlpReceiver(registry, RefusedPeers(registry)).routes
+        front = WebFront(["https://app.example"], self._note, routes=routes, console=console)
         self.server = Server(on_refused=self._note, web=front)
         self.server.require_login(partial(screen, CallTable(self.server), Callers()))
         self.number = self.server.add_insecure_port("127.0.0.1:0")

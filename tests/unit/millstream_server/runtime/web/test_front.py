@@ -78,9 +78,9 @@ class Broker(Callers):
 
 @asynccontextmanager
 async def serving(
-    patience_s: float = 60, tls: ssl.SSLContext | None = None
+    timeout_s: float = 60, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[Broker]:
-    broker, front = Broker(), WebFront([ORIGIN], lambda *_: None, lambda *_: None, patience_s)
+    broker, front = Broker(), WebFront([ORIGIN], lambda *_: None, timeout_s)
     failures: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))
     server = broker.server = Server(
@@ -268,14 +268,14 @@ async def test_a_quiet_stream_has_its_head_and_ends_at_a_stop(broker: Broker, ve
 
 @both_versions
 async def test_a_body_that_does_not_end_is_given_up(version: int) -> None:
-    async with serving(patience_s=0.05) as broker, RawClient(broker.port) as client:
+    async with serving(timeout_s=0.05) as broker, RawClient(broker.port) as client:
         client.writer.write(request(version)[:-1])
         assert (await response(version, client.reader))[0] == 504
 
 
 @pytest.mark.parametrize("said", [request(1)[:30], request(1)], ids=["half a head", "a call"])
 async def test_an_idle_connection_is_closed(said: bytes) -> None:
-    async with serving(patience_s=0.05) as broker, RawClient(broker.port) as client:
+    async with serving(timeout_s=0.05) as broker, RawClient(broker.port) as client:
         client.writer.write(said)
         await client.reader.read()
 

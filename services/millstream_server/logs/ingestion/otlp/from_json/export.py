@@ -19,7 +19,7 @@ from millstream_server.logs.ingestion.otlp.from_json.to_wire import (
     delimited,
     message_bytes,
 )
-from millstream_server.logs.ingestion.otlp.services import EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.otlp.layout import EXPORT_RECORDS_MAX
 
 # The limit of one record, resource or scope, which is parsed in one step.
 PARSED_BYTES_MAX = 4 * 1024 * 1024
@@ -75,7 +75,9 @@ class JsonExport:
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
         """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its valid records."""
-        fields = {name: one for one in descriptor.fields for name in (one.name, one.json_name)}
+        fields = {
+            name: field for field in descriptor.fields for name in (field.name, field.json_name)
+        }
         out, count, valid = bytearray(), 0, True
         unknown, has_members = None, False
         for name in cursor.names():

@@ -1,0 +1,32 @@
+"""Rejected OTLP exports are all counted, but do not flood the node's log."""
+
+import grpc
+from prometheus_client import CollectorRegistry
+from structlog.testing import capture_logs
+
+from millstream_server.logs.ingestion.otlp.receiver import LOGS_METHOD, OtlpReceiver
+from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+
+
+def test_each_reason_for_a_rejection_is_logged_once_a_minute() -> None:
+    registry, clock = CollectorRegistry(), [0.0]
+    rejections = Rejections(registry, RefusedPeers(registry), lambda: clock[0])
+    with capture_logs() as lines:
+        for clock[0], reason in ((0, "traces"), (5, "traces"), (6, "metrics"), (61, "traces")):
+            rejections.note_export("peer", reason, of_logs=False)
+        rejections.note_records("peer", 2, "too large")
+    assert [line["reason"] for line in lines] == ["traces", "metrics", "traces", "too large"]
+    assert (lines[-1]["event"], lines[-1]["records"]) == ("OTLP records rejected", 2)
+    assert registry.get_sample_value("millstream_refused_peers_total", {"reason": "otlp"}) == 4
+
+
+def test_a_failed_call_is_logged_only_if_it_is_an_export_that_will_not_be_retried() -> None:
+    registry = CollectorRegistry()
+    receiver = OtlpReceiver(registry, RefusedPeers(registry))
+    with capture_logs() as lines:
+        receiver.note_failure("peer", LOGS_METHOD, grpc.StatusCode.UNAVAILABLE, "no leader")
+        receiver.note_failure("peer", "/other.Service/Method", grpc.StatusCode.NOT_FOUND, "other")
+        receiver.note_failure("peer", LOGS_METHOD, grpc.StatusCode.NOT_FOUND, "no topic")
+    [line] = lines
+    assert (line["event"], line["reason"]) == ("OTLP export rejected", "no topic")
