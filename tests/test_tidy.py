@@ -35,6 +35,9 @@ BLOB_BYTES_MAX = 512 * 1024
 BINARY_OR_GENERATED = {".bin", ".binpb", ".segment", ".png", ".json", ".gz", ".tgz"}
 FORBIDDEN_NAMES = {"utils", "util", "common", "manager", "helpers", "misc"}
 PRODUCT = ("millstream", "millstream_server", "millstream_raft")
+CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)
+LINK = re.compile(r"\]\(([^():\s]+)\)")
+PAGE_NAME = re.compile(r"(?<![\w/.:-])[\w/.-]*\w\.md\b(?:#[\w-]+)?")
 
 
 def tracked() -> list[Path]:
@@ -82,32 +85,60 @@ def test_no_file_holds_a_path_of_one_machine_or_unfinished_work() -> None:
             assert not unfinished.search(line), f"{path}:{number}: {line.strip()}"
 
 
-def test_pages_that_are_named_exist() -> None:
-    name = re.compile(r"(?<![\w/.-])[\w/.-]*\w\.md\b")
-    for path in FILES:
-        if path.suffix in BINARY_OR_GENERATED or path.name == "LICENSE":
-            continue
-        for number, line in enumerate(lines(path), 1):
-            for page in name.findall(line):
-                folders = (path.parent, ".", "docs")
-                found = any((ROOT / folder / page).is_file() for folder in folders)
-                assert found, f"{path}:{number}: there is no {page}"
-
-
 def anchors(page: Path) -> set[str]:
     """The headings of a page as links name them."""
-    titles = re.findall(r"^#+ (.+)$", page.read_text(encoding="utf-8"), re.MULTILINE)
+    text = CODE_BLOCK.sub("", page.read_text(encoding="utf-8"))
+    titles = re.findall(r"^#+ (.+)$", text, re.MULTILINE)
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
 
 
-def test_links_between_pages_lead_to_a_heading() -> None:
-    for path in FILES:
-        if path.suffix != ".md":
-            continue
-        text = (ROOT / path).read_text(encoding="utf-8")
-        for target, anchor in re.findall(r"\]\(([^():#]*)#([^()]+)\)", text):
-            page = ROOT / path.parent / target if target else ROOT / path
-            assert anchor in anchors(page), f"{path}: {target}#{anchor}"
+def dead_references(path: Path, text: str) -> list[str]:
+    """The links and page names in a file's text that lead to no file or no heading.
+
+    A link in a page is relative to that page. Any other name may also be relative to the root,
+    and a link in a generator is relative to the reference that it writes.
+    """
+
+    def exists(reference: str, *folders: Path | str) -> bool:
+        name, _, anchor = reference.partition("#")
+        targets = (ROOT / folder / (name or path.name) for folder in folders)
+        return any(file.exists() and (not anchor or anchor in anchors(file)) for file in targets)
+
+    dead = []
+    folders = [path.parent, Path()]
+    if path.suffix == ".md":
+        links = LINK.findall(CODE_BLOCK.sub("", text))
+        dead = [link for link in links if not exists(link, path.parent)]
+        text = LINK.sub("", text)
+    elif path.is_relative_to("tools/generators"):
+        folders.append(Path("docs/reference"))
+    return dead + [name for name in PAGE_NAME.findall(text) if not exists(name, *folders)]
+
+
+def test_dead_references_are_found() -> None:
+    page = Path("README.md")
+    links = ["missing.png", "#missing", f"{page}#missing", f"docs/missing/{page}"]
+    text = " ".join(f"[text]({link})" for link in ["#millstream", "docs", *links])
+    assert dead_references(page, text) == links
+    assert dead_references(Path("Makefile"), f"See {page}#millstream. {text}") == links[2:]
+
+
+def test_every_page_and_heading_that_a_file_names_exists() -> None:
+    dead = [
+        f"{path}: {reference}"
+        for path in FILES
+        # Dashboards are JSON, and released surfaces name the pages of their own time.
+        if path.suffix not in BINARY_OR_GENERATED - {".json"} and "released" not in path.parts
+        for reference in dead_references(path, "\n".join(lines(path)))
+    ]
+    assert not dead, "\n".join(dead)
+
+
+def test_the_index_of_the_manual_lists_every_page() -> None:
+    index = Path("docs/README.md")
+    listed = {index.parent / link for link in LINK.findall("\n".join(lines(index)))}
+    pages = {path for path in FILES if path.is_relative_to("docs") and path.suffix == ".md"}
+    assert pages - listed == {index}
 
 
 def test_no_big_or_generated_rubbish_is_tracked() -> None:
