@@ -98,3 +98,30 @@ def test_health_is_served_by_reflection_too(shared_node: EmbeddedNode) -> None:
     done = run_curl(shared_node.address, "grpc.health.v1.Health/Check", {"service": "ready"})
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout) == {"status": "SERVING"}
+
+
+def test_topics_and_groups_are_administered_with_plain_json(shared_node: EmbeddedNode) -> None:
+    def call(method: str, **request: object):
+        (response,) = curl(shared_node.address, method, request)
+        return response
+
+    topic, group = "administered", "administered-readers"
+    call("MetadataService/CreateTopic", name=topic, partitionCount=1)
+    call("MetadataService/AlterConfigs", topic=topic, set={"retention.ms": "3600000"})
+    entries = call("MetadataService/DescribeConfigs", topic=topic)["entries"]
+    assert [entry["value"] for entry in entries if entry["key"] == "retention.ms"] == ["3600000"]
+
+    call("BrokerService/Publish", topic=topic, records=[{"valueText": "line"}] * 4)
+    latest = {"topic": topic, "position": {"latest": True}}
+    assert call("BrokerService/ListOffsets", queries=[latest])["answers"][0]["offset"] == "4"
+    call("GroupCoordinatorService/ResetOffsets", groupId=group, topics=[topic], to={"last": 1})
+    (committed,) = call("GroupCoordinatorService/FetchOffsets", groupId=group)["offsets"]
+    assert (committed["topic"], committed["offset"]) == (topic, "3")
+    assert call("GroupCoordinatorService/DeleteGroup", groupId=group) == {}
+
+    (trimmed,) = call("BrokerService/DeleteRecords", deletions=[{"topic": topic}])["results"]
+    assert trimmed["logStartOffset"] == "4"
+    (described,) = call("MetadataService/DescribeTopics", names=[topic])["topics"]
+    call("MetadataService/DeleteTopic", topicId=described["topicId"])
+    remaining = call("MetadataService/ListTopics").get("topics", [])
+    assert topic not in [listed["name"] for listed in remaining]
