@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/logging-recipes.md as they are written, with the real libraries."""
+"""Runs the recipes of docs/logs/python-frameworks.md with the real libraries."""
 
 import http.client
 import json
@@ -26,7 +26,7 @@ from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-RECIPES = examples(ROOT / "docs/logging-recipes.md")
+RECIPES = examples(ROOT / "docs/logs/python-frameworks.md")
 EPOCH = datetime.fromisoformat("1970-01-01T00:00Z")
 SCRIPTS = {"dictConfig": "billing", "structlog": "cart", "loguru": "mailer"}
 DJANGO_PROJECT = {

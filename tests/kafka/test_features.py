@@ -1,4 +1,4 @@
-"""Each test is a row of the table in docs/kafka-clients.md, and is run with each client."""
+"""Each test checks one feature, and is run with each Kafka client that has it."""
 
 import random
 import time

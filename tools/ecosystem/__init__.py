@@ -1,1 +1,1 @@
-"""Runs frameworks that are built on Kafka with the settings in docs/kafka-frameworks.md."""
+"""Runs Kafka frameworks with the settings in docs/programs/kafka-frameworks.md."""

@@ -1,7 +1,7 @@
 """``make campaign NAME=ecosystem``: runs Kafka Streams, Flink, Quix Streams and Karapace against
 Millstream.
 
-Each framework gets a new cluster, and runs with the example from docs/kafka-frameworks.md.
+Each framework gets a new cluster, and the example from docs/programs/kafka-frameworks.md.
 
 Variables:
 

@@ -1,11 +1,11 @@
-"""Reads the examples and the unsupported settings from docs/kafka-frameworks.md."""
+"""Reads the examples and unsupported settings from docs/programs/kafka-frameworks.md."""
 
 import re
 from dataclasses import dataclass
 
 from tests.repository import ROOT
 
-PAGE = ROOT / "docs/kafka-frameworks.md"
+PAGE = ROOT / "docs/programs/kafka-frameworks.md"
 _ADDRESS = "127.0.0.1:9093"
 _EXAMPLE = re.compile(r"^```\w+\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 _UNSUPPORTED = re.compile(r"^\| `(.+)` \| `(.+)` \| `(.+)` \|$", re.MULTILINE)

@@ -1,5 +1,5 @@
 # Finds the core fields of each line, and sends it to Millstream with OTLP over HTTP. files.yaml and pods.yaml include this file.
-# docs/shippers.md describes the environment variables.
+# docs/logs/shippers.md describes the environment variables.
 service:
   flush: 1
   storage.path: ${STATE_DIR}/chunks

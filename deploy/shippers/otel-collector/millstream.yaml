@@ -1,6 +1,6 @@
 # Sends logs to Millstream with OTLP over HTTP. Combine this file with files.yaml, syslog.yaml or both:
 #   otelcol-contrib --config millstream.yaml --config files.yaml
-# docs/shippers.md describes the environment variables.
+# docs/logs/shippers.md describes the environment variables.
 extensions:
   file_storage:
     directory: ${env:STATE_DIR}

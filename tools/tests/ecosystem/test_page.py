@@ -1,4 +1,4 @@
-"""`make campaign NAME=ecosystem` runs what docs/kafka-frameworks.md shows, so the page must keep
+"""The campaign can run the examples of docs/programs/kafka-frameworks.md."""
 its shape."""
 
 import pytest
