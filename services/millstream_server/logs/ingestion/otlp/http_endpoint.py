@@ -10,12 +10,12 @@ import grpc
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import Decompress, MessageFault, decompress_if_small
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.from_json.export import JsonExport
 from millstream_server.logs.ingestion.otlp.http_responses import (
     as_json,
     http_status_of,
     retry_fields,
 )
+from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
 from millstream_server.runtime.rpc.encodings import ENCODINGS

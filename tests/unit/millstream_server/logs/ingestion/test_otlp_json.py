@@ -11,9 +11,9 @@ from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsSer
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.from_json import export as json_export
-from millstream_server.logs.ingestion.otlp.from_json.cursor import JsonCursor
-from millstream_server.logs.ingestion.otlp.from_json.export import PARSED_BYTES_MAX, JsonExport
+from millstream_server.logs.ingestion.otlp import json_export
+from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_export import PARSED_BYTES_MAX, JsonExport
 from millstream_server.logs.ingestion.otlp.layout import Layout
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 

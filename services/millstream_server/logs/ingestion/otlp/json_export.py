@@ -13,8 +13,8 @@ from typing import Any
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.from_json.cursor import JsonCursor
-from millstream_server.logs.ingestion.otlp.from_json.to_wire import (
+from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_to_wire import (
     UnknownField,
     delimited,
     message_bytes,
