@@ -1,5 +1,4 @@
 """The campaign can run the examples of docs/programs/kafka-frameworks.md."""
-its shape."""
 
 import pytest
 
