@@ -189,7 +189,7 @@ def test_balancing_repairs_any_placement(world):
 def test_raising_all_topics_keeps_their_replicas_and_spreads_the_new_ones(world):
     partitions = world.random_partitions([1, 2, 3, 4])
     raised = raise_replication(
-        partitions, world.factor, world.racks, takers=world.racks, down=world.fail()
+        partitions, world.factor, world.racks, destinations=world.racks, down=world.fail()
     )
     assert raised.keys() == {place for place, ids in partitions.items() if len(ids) < world.factor}
     for place, replicas in raised.items():
@@ -210,7 +210,7 @@ def test_raising_the_topics_of_one_broker_balances_replicas_and_leaders(brokers)
     partitions = {("wide", number): (1,) for number in range(60)}
     partitions |= {(f"narrow-{number}", 0): (1,) for number in range(60)}
     racks = dict.fromkeys(range(1, brokers + 1), "")
-    raised = raise_replication(partitions, 3, racks, takers=racks, down=())
+    raised = raise_replication(partitions, 3, racks, destinations=racks, down=())
     held = Counter(one for replicas in raised.values() for one in replicas)
     assert {held[one] for one in racks if one != 1} == {240 // (brokers - 1)}
     leaders = Counter(replicas[0] for replicas in raised.values())
