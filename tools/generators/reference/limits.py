@@ -1,5 +1,6 @@
 """The page of limits, from the constants that enforce them."""
 
+from millstream._search import deep_json
 from millstream.record.compression import UNCOMPRESSED_BYTES_MAX
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX
 from millstream_metadata.commands.nodes import NODES_MAX
@@ -17,7 +18,7 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.logs.ingestion.otlp.json_export import PARSED_BYTES_MAX
-from millstream_server.logs.ingestion.otlp.services import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.language import parser
 from millstream_server.logs.queries.scanning import results
@@ -71,6 +72,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Regular expressions in a query | {parser._PATTERNS_MAX} of {parser._PATTERN_LENGTH_MAX:,} characters each, with {parser._UNICODE_CLASSES_MAX} Unicode classes in total |
 | Topics | {scope.ENTRIES_MAX:,} names, of which {scope._PATTERNS_MAX} may be patterns |
 | A hit | {results._HIT_MIB_MAX} MiB |
+| Nesting of a JSON line | {deep_json.DEPTH_MAX:,} levels. A deeper line is searched as text. |
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 
 ## The cluster

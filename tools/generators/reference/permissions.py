@@ -10,11 +10,11 @@ from unittest.mock import MagicMock
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
-from millstream_server.broker.servicer import OTLP_LOGS_SERVICE
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.encoding.api import Structure
 from millstream_server.kafka.routes import node_routes
+from millstream_server.logs.ingestion.otlp.receiver import OTLP_LOGS_SERVICE
 from millstream_server.runtime.rpc.access import Operation, Resources
 from tests.fakes.services import PUBLIC_SERVICES
 from tools.generators.reference.markdown import NOTE, table
