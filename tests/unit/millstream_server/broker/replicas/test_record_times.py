@@ -13,7 +13,7 @@ NOW = 1_790_000_000_000
 
 
 @pytest.mark.parametrize(
-    ("time_ms", "doubt"),
+    ("time_ms", "expected"),
     [
         (NOW, ""),
         (NOW - 7 * DAY, ""),
