@@ -5,7 +5,8 @@ import json
 import subprocess
 import tomllib
 
-from millstream._search import schema
+from millstream_server.logs.line.fields import NESTED
+from millstream_server.logs.line.levels import LEVELS
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"
@@ -24,8 +25,8 @@ def test_the_rules_of_the_wheel_include_the_built_files():
     subprocess.run(["git", "ls-files", "--error-unmatch", *FILES], cwd=ROOT, check=True)
 
 
-def test_the_console_knows_the_same_field_names_and_levels_as_the_broker():
-    tables = {"nested": schema.NESTED, "aliases": schema.ALIASES, "levels": schema.LEVELS}
+def test_the_console_completes_the_field_names_and_levels_of_the_broker():
+    tables = {"nested": NESTED, "levels": [names[0] for names in LEVELS]}
     copy = json.loads((SOURCE / "src/logs/model/schema.json").read_text())
     assert copy == json.loads(json.dumps(tables))
 

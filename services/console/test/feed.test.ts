@@ -12,9 +12,10 @@ const SPEC = { topics: ["logs"], query: "", since: "", until: "" };
 /** A response whose hits have their offsets as their timestamps. */
 function response(offsets: number[], cursor: number, progress = {}) {
   const valueForm = { case: "value", value: utf8("level=error") } as const;
+  const line = { level: "ERROR" };
   const hits = offsets
     .map(BigInt)
-    .map((offset) => ({ topic: "logs", record: { offset, timestampMs: offset, valueForm } }));
+    .map((offset) => ({ topic: "logs", record: { offset, timestampMs: offset, valueForm }, line }));
   return create(SearchResponseSchema, { hits, cursor: new Uint8Array([cursor]), progress });
 }
 

@@ -2,27 +2,24 @@ import { expect, test } from "vitest";
 import { Buckets } from "../src/logs/model/buckets";
 import { hexDump, jsonLine } from "../src/logs/model/formats";
 import { parsePlace } from "../src/logs/model/line";
-import { lineOf, utf8 } from "./records";
+import { jsonLineOf, lineOf, utf8 } from "./records";
 
-test("core fields are found under the names that other senders use", () => {
-  const line = lineOf('{"event": "paid", "log": {"level": "warn"}, "extra": {"trace_id": "t"}}', {
-    "service.name": "shop",
-  });
-  expect([line.message, line.level, line.source]).toEqual(["paid", "WARNING", "shop"]);
+test("a line shows the fields that the broker found", () => {
+  const core = { message: "paid", level: "WARNING", service: "shop", traceId: "t" };
+  const line = lineOf("any format", { structured: true, otherJson: '{"order":7}', ...core });
+  expect([line.message, line.levelClass, line.source]).toEqual(["paid", "warning", "shop"]);
+  expect(line.extras.map(({ name }) => name)).toEqual(["order", "trace_id"]);
   expect(line.trace).toEqual({ name: "trace_id", value: "t" });
 });
 
-test("a line of plain text is its own message, and its pairs are its fields", () => {
-  const line = lineOf('level=fatal msg="disk full" {');
+test("plain text is shown whole, and so is a line that the broker did not interpret", () => {
+  const line = lineOf("level=fatal msg=full", { level: "CRITICAL", message: "full" });
   expect([line.message, line.levelClass, line.source]).toEqual([line.text, "error", "logs"]);
-  expect(line.fields.map(({ name, value }) => [name, value])).toEqual([
-    ["level", "fatal"],
-    ["msg", "disk full"],
-  ]);
+  expect(lineOf('{"level":"info"}')).toMatchObject({ message: '{"level":"info"}', fields: [] });
 });
 
 test("nested fields get the names that a query uses", () => {
-  const { fields } = lineOf(
+  const { fields } = jsonLineOf(
     '{"http": {"status": 500}, "tags": ["a", "b"], "none": null, "empty": {}}',
   );
   expect(fields.map(({ name, value }) => `${name}=${value}`)).toEqual([
@@ -35,7 +32,7 @@ test("nested fields get the names that a query uses", () => {
 });
 
 test("a deeply nested value does not overflow the stack", () => {
-  const line = lineOf(`{"a": ${"[".repeat(20_000)}${"]".repeat(20_000)}}`);
+  const line = jsonLineOf(`{"a": ${"[".repeat(20_000)}${"]".repeat(20_000)}}`);
   expect(line.message + line.extras.length).toBeTruthy();
   expect(JSON.parse(jsonLine(line)).offset).toBe(7);
 });

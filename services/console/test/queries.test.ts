@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { completeTopics, Vocabulary } from "../src/logs/model/completion";
 import { narrowed, selects, termFor } from "../src/logs/model/query";
 import { command } from "../src/logs/model/spec";
-import { lineOf } from "./records";
+import { jsonLineOf } from "./records";
 
 test.each([
   [{ name: "service", value: "shop" }, true, "service=shop"],
@@ -33,7 +33,7 @@ test("a pattern selects topics as on the broker", () => {
 
 test("field names and then their values are completed, but not inside quotes", () => {
   const vocabulary = new Vocabulary();
-  vocabulary.learn([lineOf('{"extra": {"region": "eu west"}}')]);
+  vocabulary.learn([jsonLineOf('{"extra": {"region": "eu west"}}')]);
   const texts = (query: string) =>
     vocabulary.complete(query, query.length).options.map(({ text }) => text);
   expect(texts("shop (reg")).toEqual(["region="]);

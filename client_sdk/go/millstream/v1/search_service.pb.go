@@ -49,7 +49,12 @@ type SearchRequest struct {
 	// Set `SearchHit.matches`.
 	Highlight bool `protobuf:"varint,10,opt,name=highlight,proto3" json:"highlight,omitempty"`
 	// Return counts instead of hits. Cannot be combined with `limit`, `follow` or `cursor`.
-	Count         *SearchCounting `protobuf:"bytes,11,opt,name=count,proto3" json:"count,omitempty"`
+	Count *SearchCounting `protobuf:"bytes,11,opt,name=count,proto3" json:"count,omitempty"`
+	// Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return.
+	Interpret bool `protobuf:"varint,12,opt,name=interpret,proto3" json:"interpret,omitempty"`
+	// Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
+	// version 0.3.0 ignore it.
+	Offsets       *SearchOffsets `protobuf:"bytes,13,opt,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -161,6 +166,84 @@ func (x *SearchRequest) GetCount() *SearchCounting {
 	return nil
 }
 
+func (x *SearchRequest) GetInterpret() bool {
+	if x != nil {
+		return x.Interpret
+	}
+	return false
+}
+
+func (x *SearchRequest) GetOffsets() *SearchOffsets {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// A range of offsets in one partition. Offsets and partitions that do not exist have no hits.
+type SearchOffsets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Partition number.
+	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first offset.
+	StartOffset uint64 `protobuf:"varint,2,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// The offset after the last one.
+	EndOffset     uint64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchOffsets) Reset() {
+	*x = SearchOffsets{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchOffsets) ProtoMessage() {}
+
+func (x *SearchOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchOffsets.ProtoReflect.Descriptor instead.
+func (*SearchOffsets) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SearchOffsets) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SearchOffsets) GetStartOffset() uint64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *SearchOffsets) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 // How hits are grouped for counting. Without fields and without an interval, there is one group.
 type SearchCounting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -176,7 +259,7 @@ type SearchCounting struct {
 
 func (x *SearchCounting) Reset() {
 	*x = SearchCounting{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[1]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -188,7 +271,7 @@ func (x *SearchCounting) String() string {
 func (*SearchCounting) ProtoMessage() {}
 
 func (x *SearchCounting) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[1]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -201,7 +284,7 @@ func (x *SearchCounting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCounting.ProtoReflect.Descriptor instead.
 func (*SearchCounting) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{1}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *SearchCounting) GetFields() []string {
@@ -242,7 +325,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[2]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +337,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[2]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +350,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{2}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -306,14 +389,17 @@ type SearchHit struct {
 	// The record.
 	Record *SubscribedRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// The pieces of text in the record that matched, with JSON escapes decoded. Set only with `SearchRequest.highlight`.
-	Matches       []string `protobuf:"bytes,3,rep,name=matches,proto3" json:"matches,omitempty"`
+	Matches []string `protobuf:"bytes,3,rep,name=matches,proto3" json:"matches,omitempty"`
+	// The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
+	// and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+	Line          *LogLine `protobuf:"bytes,4,opt,name=line,proto3" json:"line,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[3]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -325,7 +411,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[3]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -338,7 +424,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{3}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SearchHit) GetTopic() string {
@@ -362,6 +448,168 @@ func (x *SearchHit) GetMatches() []string {
 	return nil
 }
 
+func (x *SearchHit) GetLine() *LogLine {
+	if x != nil {
+		return x.Line
+	}
+	return nil
+}
+
+// A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
+// names that other senders use, and in headers. A core field is unset if the line has no value that fits it.
+type LogLine struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The fields hold the whole content of the line, as for a JSON object. Otherwise, show the record's value in place of the message.
+	Structured bool `protobuf:"varint,1,opt,name=structured,proto3" json:"structured,omitempty"`
+	// The line's own time, in ISO 8601 with a zone, and with the precision that the sender wrote.
+	Time *string `protobuf:"bytes,2,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// A known level has its usual name in upper case, such as WARNING for `warn`. A custom level keeps its name.
+	Level *string `protobuf:"bytes,3,opt,name=level,proto3,oneof" json:"level,omitempty"`
+	// The message. A message that is an object or an array stays whole in `other_json`.
+	Message *string `protobuf:"bytes,4,opt,name=message,proto3,oneof" json:"message,omitempty"`
+	// Name of the logger.
+	Logger *string `protobuf:"bytes,5,opt,name=logger,proto3,oneof" json:"logger,omitempty"`
+	// Name of the service.
+	Service *string `protobuf:"bytes,6,opt,name=service,proto3,oneof" json:"service,omitempty"`
+	// Name of the host.
+	Host *string `protobuf:"bytes,7,opt,name=host,proto3,oneof" json:"host,omitempty"`
+	// Id of the process.
+	Pid *int64 `protobuf:"varint,8,opt,name=pid,proto3,oneof" json:"pid,omitempty"`
+	// Id of the trace.
+	TraceId *string `protobuf:"bytes,9,opt,name=trace_id,json=traceId,proto3,oneof" json:"trace_id,omitempty"`
+	// Id of the span within the trace.
+	SpanId *string `protobuf:"bytes,10,opt,name=span_id,json=spanId,proto3,oneof" json:"span_id,omitempty"`
+	// The traceback.
+	Exception *string `protobuf:"bytes,11,opt,name=exception,proto3,oneof" json:"exception,omitempty"`
+	// A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query.
+	OtherJson string `protobuf:"bytes,12,opt,name=other_json,json=otherJson,proto3" json:"other_json,omitempty"`
+	// The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`.
+	RequestId     *string `protobuf:"bytes,13,opt,name=request_id,json=requestId,proto3,oneof" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogLine) Reset() {
+	*x = LogLine{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogLine) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogLine) ProtoMessage() {}
+
+func (x *LogLine) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
+func (*LogLine) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LogLine) GetStructured() bool {
+	if x != nil {
+		return x.Structured
+	}
+	return false
+}
+
+func (x *LogLine) GetTime() string {
+	if x != nil && x.Time != nil {
+		return *x.Time
+	}
+	return ""
+}
+
+func (x *LogLine) GetLevel() string {
+	if x != nil && x.Level != nil {
+		return *x.Level
+	}
+	return ""
+}
+
+func (x *LogLine) GetMessage() string {
+	if x != nil && x.Message != nil {
+		return *x.Message
+	}
+	return ""
+}
+
+func (x *LogLine) GetLogger() string {
+	if x != nil && x.Logger != nil {
+		return *x.Logger
+	}
+	return ""
+}
+
+func (x *LogLine) GetService() string {
+	if x != nil && x.Service != nil {
+		return *x.Service
+	}
+	return ""
+}
+
+func (x *LogLine) GetHost() string {
+	if x != nil && x.Host != nil {
+		return *x.Host
+	}
+	return ""
+}
+
+func (x *LogLine) GetPid() int64 {
+	if x != nil && x.Pid != nil {
+		return *x.Pid
+	}
+	return 0
+}
+
+func (x *LogLine) GetTraceId() string {
+	if x != nil && x.TraceId != nil {
+		return *x.TraceId
+	}
+	return ""
+}
+
+func (x *LogLine) GetSpanId() string {
+	if x != nil && x.SpanId != nil {
+		return *x.SpanId
+	}
+	return ""
+}
+
+func (x *LogLine) GetException() string {
+	if x != nil && x.Exception != nil {
+		return *x.Exception
+	}
+	return ""
+}
+
+func (x *LogLine) GetOtherJson() string {
+	if x != nil {
+		return x.OtherJson
+	}
+	return ""
+}
+
+func (x *LogLine) GetRequestId() string {
+	if x != nil && x.RequestId != nil {
+		return *x.RequestId
+	}
+	return ""
+}
+
 // The number of hits in one group.
 type SearchCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -377,7 +625,7 @@ type SearchCount struct {
 
 func (x *SearchCount) Reset() {
 	*x = SearchCount{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +637,7 @@ func (x *SearchCount) String() string {
 func (*SearchCount) ProtoMessage() {}
 
 func (x *SearchCount) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +650,7 @@ func (x *SearchCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCount.ProtoReflect.Descriptor instead.
 func (*SearchCount) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SearchCount) GetValues() []string {
@@ -463,7 +711,7 @@ type SearchProgress struct {
 
 func (x *SearchProgress) Reset() {
 	*x = SearchProgress{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +723,7 @@ func (x *SearchProgress) String() string {
 func (*SearchProgress) ProtoMessage() {}
 
 func (x *SearchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +736,7 @@ func (x *SearchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProgress.ProtoReflect.Descriptor instead.
 func (*SearchProgress) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SearchProgress) GetPartitionsTotal() uint32 {
@@ -601,7 +849,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +861,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +874,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -668,7 +916,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\xc8\x02\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\x9e\x03\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -681,8 +929,15 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x04text\x18\t \x01(\bR\x04text\x12\x1c\n" +
 	"\thighlight\x18\n" +
 	" \x01(\bR\thighlight\x123\n" +
-	"\x05count\x18\v \x01(\v2\x1d.millstream.v1.SearchCountingR\x05countB\b\n" +
-	"\x06_limit\"f\n" +
+	"\x05count\x18\v \x01(\v2\x1d.millstream.v1.SearchCountingR\x05count\x12\x1c\n" +
+	"\tinterpret\x18\f \x01(\bR\tinterpret\x126\n" +
+	"\aoffsets\x18\r \x01(\v2\x1c.millstream.v1.SearchOffsetsR\aoffsetsB\b\n" +
+	"\x06_limit\"o\n" +
+	"\rSearchOffsets\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
+	"\fstart_offset\x18\x02 \x01(\x04R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x04R\tendOffset\"f\n" +
 	"\x0eSearchCounting\x12\x16\n" +
 	"\x06fields\x18\x01 \x03(\tR\x06fields\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04R\n" +
@@ -692,11 +947,47 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
 	"\bprogress\x18\x03 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"t\n" +
+	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xa0\x01\n" +
 	"\tSearchHit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\x06record\x18\x02 \x01(\v2\x1f.millstream.v1.SubscribedRecordR\x06record\x12\x18\n" +
-	"\amatches\x18\x03 \x03(\tR\amatches\"|\n" +
+	"\amatches\x18\x03 \x03(\tR\amatches\x12*\n" +
+	"\x04line\x18\x04 \x01(\v2\x16.millstream.v1.LogLineR\x04line\"\x89\x04\n" +
+	"\aLogLine\x12\x1e\n" +
+	"\n" +
+	"structured\x18\x01 \x01(\bR\n" +
+	"structured\x12\x17\n" +
+	"\x04time\x18\x02 \x01(\tH\x00R\x04time\x88\x01\x01\x12\x19\n" +
+	"\x05level\x18\x03 \x01(\tH\x01R\x05level\x88\x01\x01\x12\x1d\n" +
+	"\amessage\x18\x04 \x01(\tH\x02R\amessage\x88\x01\x01\x12\x1b\n" +
+	"\x06logger\x18\x05 \x01(\tH\x03R\x06logger\x88\x01\x01\x12\x1d\n" +
+	"\aservice\x18\x06 \x01(\tH\x04R\aservice\x88\x01\x01\x12\x17\n" +
+	"\x04host\x18\a \x01(\tH\x05R\x04host\x88\x01\x01\x12\x15\n" +
+	"\x03pid\x18\b \x01(\x03H\x06R\x03pid\x88\x01\x01\x12\x1e\n" +
+	"\btrace_id\x18\t \x01(\tH\aR\atraceId\x88\x01\x01\x12\x1c\n" +
+	"\aspan_id\x18\n" +
+	" \x01(\tH\bR\x06spanId\x88\x01\x01\x12!\n" +
+	"\texception\x18\v \x01(\tH\tR\texception\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"other_json\x18\f \x01(\tR\totherJson\x12\"\n" +
+	"\n" +
+	"request_id\x18\r \x01(\tH\n" +
+	"R\trequestId\x88\x01\x01B\a\n" +
+	"\x05_timeB\b\n" +
+	"\x06_levelB\n" +
+	"\n" +
+	"\b_messageB\t\n" +
+	"\a_loggerB\n" +
+	"\n" +
+	"\b_serviceB\a\n" +
+	"\x05_hostB\x06\n" +
+	"\x04_pidB\v\n" +
+	"\t_trace_idB\n" +
+	"\n" +
+	"\b_span_idB\f\n" +
+	"\n" +
+	"_exceptionB\r\n" +
+	"\v_request_id\"|\n" +
 	"\vSearchCount\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
@@ -743,33 +1034,37 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),    // 0: millstream.v1.SearchRequest
-	(*SearchCounting)(nil),   // 1: millstream.v1.SearchCounting
-	(*SearchResponse)(nil),   // 2: millstream.v1.SearchResponse
-	(*SearchHit)(nil),        // 3: millstream.v1.SearchHit
-	(*SearchCount)(nil),      // 4: millstream.v1.SearchCount
-	(*SearchProgress)(nil),   // 5: millstream.v1.SearchProgress
-	(*SearchFailure)(nil),    // 6: millstream.v1.SearchFailure
-	(*SubscribedRecord)(nil), // 7: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),         // 8: millstream.v1.ErrorReason
+	(*SearchOffsets)(nil),    // 1: millstream.v1.SearchOffsets
+	(*SearchCounting)(nil),   // 2: millstream.v1.SearchCounting
+	(*SearchResponse)(nil),   // 3: millstream.v1.SearchResponse
+	(*SearchHit)(nil),        // 4: millstream.v1.SearchHit
+	(*LogLine)(nil),          // 5: millstream.v1.LogLine
+	(*SearchCount)(nil),      // 6: millstream.v1.SearchCount
+	(*SearchProgress)(nil),   // 7: millstream.v1.SearchProgress
+	(*SearchFailure)(nil),    // 8: millstream.v1.SearchFailure
+	(*SubscribedRecord)(nil), // 9: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),         // 10: millstream.v1.ErrorReason
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
-	1, // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
-	3, // 1: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
-	4, // 2: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
-	5, // 3: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	7, // 4: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
-	6, // 5: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	8, // 6: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0, // 7: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	2, // 8: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
+	1,  // 1: millstream.v1.SearchRequest.offsets:type_name -> millstream.v1.SearchOffsets
+	4,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
+	6,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
+	7,  // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
+	9,  // 5: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	5,  // 6: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
+	8,  // 7: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	10, // 8: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 9: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	3,  // 10: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	10, // [10:11] is the sub-list for method output_type
+	9,  // [9:10] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -780,15 +1075,16 @@ func file_millstream_v1_search_service_proto_init() {
 	file_millstream_v1_broker_service_proto_init()
 	file_millstream_v1_errors_proto_init()
 	file_millstream_v1_search_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_millstream_v1_search_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[5].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

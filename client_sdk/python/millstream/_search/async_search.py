@@ -87,6 +87,7 @@ def async_search(
     follow: bool = False,
     cursor: bytes | None = None,
     highlight: bool = False,
+    interpret: bool = True,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> AsyncSearch:
@@ -101,6 +102,7 @@ def async_search(
         follow=follow,
         cursor=cursor,
         highlight=highlight,
+        interpret=interpret,
     )
     return AsyncSearch(new_stream(request, allow_partial, settings))
 

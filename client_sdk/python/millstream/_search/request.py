@@ -24,6 +24,7 @@ def hits_request(
     follow: bool,
     cursor: bytes | None,
     highlight: bool,
+    interpret: bool,
 ) -> pb.SearchRequest:
     """Return the request of a search for hits. Raises InvalidRequestError."""
     request = _request(topics, query, since, until)
@@ -33,7 +34,7 @@ def hits_request(
         raise InvalidRequestError(f"cursor must be the bytes of an earlier search, not {cursor!r}")
     request.cursor = cursor or b""
     request.newest_first, request.follow = bool(newest_first), bool(follow)
-    request.highlight = bool(highlight)
+    request.highlight, request.interpret = bool(highlight), bool(interpret)
     return request
 
 

@@ -5,13 +5,12 @@ from typing import Any, NamedTuple
 
 from millstream._errors.status import code_of
 from millstream._fetch.records import Headers
-from millstream._search.core_fields import CoreFields, core_fields, json_object
+from millstream._search.core_fields import CoreFields, core_fields_from_proto, json_object
+from millstream._search.fallback import parse_core_fields
 from millstream.v1 import search_service_pb2 as pb
 
 
-class SearchHit(NamedTuple):
-    """A record that matches the query. It has the fields of a ``ConsumerRecord``."""
-
+class _HitTuple(NamedTuple):
     topic: str
     partition: int
     offset: int
@@ -22,6 +21,14 @@ class SearchHit(NamedTuple):
     leader_epoch: int
     # The pieces of text that matched. Empty without `highlight`.
     matches: tuple[str, ...] = ()
+
+
+class SearchHit(_HitTuple):
+    """A record that matches the query. It has the fields of a ``ConsumerRecord``."""
+
+    # The broker's `LogLine`. It is outside the tuple, because programs unpack and compare hits. It
+    # is serialized, because a part of a response would keep the whole response in memory.
+    _line: bytes | None = None
 
     @property
     def timestamp(self) -> int:
@@ -39,7 +46,10 @@ class SearchHit(NamedTuple):
 
     def core_fields(self) -> CoreFields:
         """Return the level, message, service and other core fields, whichever sender wrote them."""
-        return core_fields(self.text, self.headers, self.timestamp_ms)
+        if self._line is None:
+            return parse_core_fields(self.text, self.headers, self.timestamp_ms)
+        line = pb.LogLine.FromString(self._line)
+        return core_fields_from_proto(line, self.text, self.timestamp_ms)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,17 +118,24 @@ class SearchCount:
 def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
     """Convert a hit from its Protobuf message."""
     record = hit.record
-    return SearchHit(
+    converted = SearchHit(
         hit.topic,
         record.partition,
         record.offset,
         record.timestamp_ms,
         _optional(record, "key"),
         _optional(record, "value"),
-        tuple([(one.name, _optional(one, "value")) for one in record.headers]),
+        tuple([(header.name, _optional(header, "value")) for header in record.headers]),
         record.leader_epoch,
         tuple(hit.matches),
     )
+    return attach_line(converted, hit.line) if hit.HasField("line") else converted
+
+
+def attach_line(hit: SearchHit, line: pb.LogLine) -> SearchHit:
+    """Set the fields that ``core_fields`` returns, and return the hit."""
+    hit._line = line.SerializeToString()
+    return hit
 
 
 def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
@@ -130,8 +147,8 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         progress.bytes_remaining,
         _optional(progress, "reached_ms"),
         tuple(
-            SearchFailure(one.topic, one.partition, code_of(one.error), one.message, one.permanent)
-            for one in progress.failures
+            SearchFailure(gap.topic, gap.partition, code_of(gap.error), gap.message, gap.permanent)
+            for gap in progress.failures
         ),
         progress.following,
         progress.limit_reached,

@@ -1,6 +1,6 @@
-"""The names that different senders use for the core fields and the levels of a log line.
+"""The field names and levels that every broker since version 0.3.0 knows.
 
-The broker's queries and the SDK's results both use these tables.
+These tables are frozen. The current ones are in the server's ``logs.line``.
 """
 
 #: The objects of a line in which a field is also looked up.

@@ -99,6 +99,7 @@ def search(
     follow: bool = False,
     cursor: bytes | None = None,
     highlight: bool = False,
+    interpret: bool = True,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
 ) -> Search:
@@ -118,6 +119,8 @@ def search(
         follow: After the stored records, wait for new hits. With ``limit=0``, return only those.
         cursor: Continue after the ``cursor`` of an earlier search.
         highlight: Set ``SearchHit.matches``.
+        interpret: Have the brokers send each hit's core fields. If you use neither ``core_fields``
+            nor Arrow batches, False speeds up a search with many hits.
         allow_partial: Do not raise IncompleteSearchError. Check ``progress.failures`` instead.
         settings: The settings that every client has, such as ``bootstrap_servers``.
 
@@ -137,6 +140,7 @@ def search(
         follow=follow,
         cursor=cursor,
         highlight=highlight,
+        interpret=interpret,
     )
     return Search(new_stream(request, allow_partial, settings))
 

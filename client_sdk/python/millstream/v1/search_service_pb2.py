@@ -26,7 +26,7 @@ from millstream.v1 import broker_service_pb2 as millstream_dot_v1_dot_broker__se
 from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\xef\x01\n\rSearchRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\r\n\x05since\x18\x03 \x01(\t\x12\r\n\x05until\x18\x04 \x01(\t\x12\x14\n\x0cnewest_first\x18\x05 \x01(\x08\x12\x12\n\x05limit\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06\x66ollow\x18\x07 \x01(\x08\x12\x0e\n\x06\x63ursor\x18\x08 \x01(\x0c\x12\x0c\n\x04text\x18\t \x01(\x08\x12\x11\n\thighlight\x18\n \x01(\x08\x12,\n\x05\x63ount\x18\x0b \x01(\x0b\x32\x1d.millstream.v1.SearchCountingB\x08\n\x06_limit\"H\n\x0eSearchCounting\x12\x0e\n\x06\x66ields\x18\x01 \x03(\t\x12\x13\n\x0binterval_ms\x18\x02 \x01(\x04\x12\x11\n\torigin_ms\x18\x03 \x01(\x03\"\xa5\x01\n\x0eSearchResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12*\n\x06\x63ounts\x18\x02 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12/\n\x08progress\x18\x03 \x01(\x0b\x32\x1d.millstream.v1.SearchProgress\x12\x0e\n\x06\x63ursor\x18\x04 \x01(\x0c\"\\\n\tSearchHit\x12\r\n\x05topic\x18\x01 \x01(\t\x12/\n\x06record\x18\x02 \x01(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x0f\n\x07matches\x18\x03 \x03(\t\"^\n\x0bSearchCount\x12\x0e\n\x06values\x18\x01 \x03(\t\x12\x1c\n\x0f\x62ucket_start_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\x42\x12\n\x10_bucket_start_ms\"\xff\x02\n\x0eSearchProgress\x12\x18\n\x10partitions_total\x18\x01 \x01(\r\x12\x17\n\x0fpartitions_done\x18\x02 \x01(\r\x12\x16\n\x0e\x62ytes_searched\x18\x03 \x01(\x04\x12\x17\n\x0f\x62ytes_remaining\x18\x04 \x01(\x04\x12\x17\n\nreached_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12.\n\x08\x66\x61ilures\x18\x06 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\x12\x11\n\tfollowing\x18\x07 \x01(\x08\x12\x15\n\rlimit_reached\x18\x08 \x01(\x08\x12\x15\n\x08since_ms\x18\t \x01(\x03H\x01\x88\x01\x01\x12\x15\n\x08until_ms\x18\n \x01(\x03H\x02\x88\x01\x01\x12\r\n\x05hints\x18\x0b \x03(\t\x12\x15\n\rnegated_hints\x18\x0c \x03(\t\x12\x19\n\x11transaction_hints\x18\r \x03(\tB\r\n\x0b_reached_msB\x0b\n\t_since_msB\x0b\n\t_until_ms\"\x80\x01\n\rSearchFailure\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12)\n\x05\x65rror\x18\x03 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x11\n\tpermanent\x18\x05 \x01(\x08\x32]\n\rSearchService\x12L\n\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x01\x30\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\xb1\x02\n\rSearchRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\x12\r\n\x05query\x18\x02 \x01(\t\x12\r\n\x05since\x18\x03 \x01(\t\x12\r\n\x05until\x18\x04 \x01(\t\x12\x14\n\x0cnewest_first\x18\x05 \x01(\x08\x12\x12\n\x05limit\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06\x66ollow\x18\x07 \x01(\x08\x12\x0e\n\x06\x63ursor\x18\x08 \x01(\x0c\x12\x0c\n\x04text\x18\t \x01(\x08\x12\x11\n\thighlight\x18\n \x01(\x08\x12,\n\x05\x63ount\x18\x0b \x01(\x0b\x32\x1d.millstream.v1.SearchCounting\x12\x11\n\tinterpret\x18\x0c \x01(\x08\x12-\n\x07offsets\x18\r \x01(\x0b\x32\x1c.millstream.v1.SearchOffsetsB\x08\n\x06_limit\"L\n\rSearchOffsets\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x14\n\x0cstart_offset\x18\x02 \x01(\x04\x12\x12\n\nend_offset\x18\x03 \x01(\x04\"H\n\x0eSearchCounting\x12\x0e\n\x06\x66ields\x18\x01 \x03(\t\x12\x13\n\x0binterval_ms\x18\x02 \x01(\x04\x12\x11\n\torigin_ms\x18\x03 \x01(\x03\"\xa5\x01\n\x0eSearchResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12*\n\x06\x63ounts\x18\x02 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12/\n\x08progress\x18\x03 \x01(\x0b\x32\x1d.millstream.v1.SearchProgress\x12\x0e\n\x06\x63ursor\x18\x04 \x01(\x0c\"\x82\x01\n\tSearchHit\x12\r\n\x05topic\x18\x01 \x01(\t\x12/\n\x06record\x18\x02 \x01(\x0b\x32\x1f.millstream.v1.SubscribedRecord\x12\x0f\n\x07matches\x18\x03 \x03(\t\x12$\n\x04line\x18\x04 \x01(\x0b\x32\x16.millstream.v1.LogLine\"\x99\x03\n\x07LogLine\x12\x12\n\nstructured\x18\x01 \x01(\x08\x12\x11\n\x04time\x18\x02 \x01(\tH\x00\x88\x01\x01\x12\x12\n\x05level\x18\x03 \x01(\tH\x01\x88\x01\x01\x12\x14\n\x07message\x18\x04 \x01(\tH\x02\x88\x01\x01\x12\x13\n\x06logger\x18\x05 \x01(\tH\x03\x88\x01\x01\x12\x14\n\x07service\x18\x06 \x01(\tH\x04\x88\x01\x01\x12\x11\n\x04host\x18\x07 \x01(\tH\x05\x88\x01\x01\x12\x10\n\x03pid\x18\x08 \x01(\x03H\x06\x88\x01\x01\x12\x15\n\x08trace_id\x18\t \x01(\tH\x07\x88\x01\x01\x12\x14\n\x07span_id\x18\n \x01(\tH\x08\x88\x01\x01\x12\x16\n\texception\x18\x0b \x01(\tH\t\x88\x01\x01\x12\x12\n\nother_json\x18\x0c \x01(\t\x12\x17\n\nrequest_id\x18\r \x01(\tH\n\x88\x01\x01\x42\x07\n\x05_timeB\x08\n\x06_levelB\n\n\x08_messageB\t\n\x07_loggerB\n\n\x08_serviceB\x07\n\x05_hostB\x06\n\x04_pidB\x0b\n\t_trace_idB\n\n\x08_span_idB\x0c\n\n_exceptionB\r\n\x0b_request_id\"^\n\x0bSearchCount\x12\x0e\n\x06values\x18\x01 \x03(\t\x12\x1c\n\x0f\x62ucket_start_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\x42\x12\n\x10_bucket_start_ms\"\xff\x02\n\x0eSearchProgress\x12\x18\n\x10partitions_total\x18\x01 \x01(\r\x12\x17\n\x0fpartitions_done\x18\x02 \x01(\r\x12\x16\n\x0e\x62ytes_searched\x18\x03 \x01(\x04\x12\x17\n\x0f\x62ytes_remaining\x18\x04 \x01(\x04\x12\x17\n\nreached_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12.\n\x08\x66\x61ilures\x18\x06 \x03(\x0b\x32\x1c.millstream.v1.SearchFailure\x12\x11\n\tfollowing\x18\x07 \x01(\x08\x12\x15\n\rlimit_reached\x18\x08 \x01(\x08\x12\x15\n\x08since_ms\x18\t \x01(\x03H\x01\x88\x01\x01\x12\x15\n\x08until_ms\x18\n \x01(\x03H\x02\x88\x01\x01\x12\r\n\x05hints\x18\x0b \x03(\t\x12\x15\n\rnegated_hints\x18\x0c \x03(\t\x12\x19\n\x11transaction_hints\x18\r \x03(\tB\r\n\x0b_reached_msB\x0b\n\t_since_msB\x0b\n\t_until_ms\"\x80\x01\n\rSearchFailure\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12)\n\x05\x65rror\x18\x03 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x11\n\tpermanent\x18\x05 \x01(\x08\x32]\n\rSearchService\x12L\n\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x01\x30\x01\x42G\n\x11\x64\x65v.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,19 +37,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SEARCHSERVICE'].methods_by_name['Search']._loaded_options = None
   _globals['_SEARCHSERVICE'].methods_by_name['Search']._serialized_options = b'\220\002\001'
   _globals['_SEARCHREQUEST']._serialized_start=118
-  _globals['_SEARCHREQUEST']._serialized_end=357
-  _globals['_SEARCHCOUNTING']._serialized_start=359
-  _globals['_SEARCHCOUNTING']._serialized_end=431
-  _globals['_SEARCHRESPONSE']._serialized_start=434
-  _globals['_SEARCHRESPONSE']._serialized_end=599
-  _globals['_SEARCHHIT']._serialized_start=601
-  _globals['_SEARCHHIT']._serialized_end=693
-  _globals['_SEARCHCOUNT']._serialized_start=695
-  _globals['_SEARCHCOUNT']._serialized_end=789
-  _globals['_SEARCHPROGRESS']._serialized_start=792
-  _globals['_SEARCHPROGRESS']._serialized_end=1175
-  _globals['_SEARCHFAILURE']._serialized_start=1178
-  _globals['_SEARCHFAILURE']._serialized_end=1306
-  _globals['_SEARCHSERVICE']._serialized_start=1308
-  _globals['_SEARCHSERVICE']._serialized_end=1401
+  _globals['_SEARCHREQUEST']._serialized_end=423
+  _globals['_SEARCHOFFSETS']._serialized_start=425
+  _globals['_SEARCHOFFSETS']._serialized_end=501
+  _globals['_SEARCHCOUNTING']._serialized_start=503
+  _globals['_SEARCHCOUNTING']._serialized_end=575
+  _globals['_SEARCHRESPONSE']._serialized_start=578
+  _globals['_SEARCHRESPONSE']._serialized_end=743
+  _globals['_SEARCHHIT']._serialized_start=746
+  _globals['_SEARCHHIT']._serialized_end=876
+  _globals['_LOGLINE']._serialized_start=879
+  _globals['_LOGLINE']._serialized_end=1288
+  _globals['_SEARCHCOUNT']._serialized_start=1290
+  _globals['_SEARCHCOUNT']._serialized_end=1384
+  _globals['_SEARCHPROGRESS']._serialized_start=1387
+  _globals['_SEARCHPROGRESS']._serialized_end=1770
+  _globals['_SEARCHFAILURE']._serialized_start=1773
+  _globals['_SEARCHFAILURE']._serialized_end=1901
+  _globals['_SEARCHSERVICE']._serialized_start=1903
+  _globals['_SEARCHSERVICE']._serialized_end=1996
 # @@protoc_insertion_point(module_scope)

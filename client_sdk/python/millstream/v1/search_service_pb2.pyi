@@ -37,6 +37,8 @@ class SearchRequest(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     HIGHLIGHT_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
+    INTERPRET_FIELD_NUMBER: _builtins.int
+    OFFSETS_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The query, such as `service=shop level>=error "timed out"`. Empty: every record matches."""
     since: _builtins.str
@@ -59,6 +61,8 @@ class SearchRequest(_message.Message):
     """Return keys and values as text if they are valid UTF-8."""
     highlight: _builtins.bool
     """Set `SearchHit.matches`."""
+    interpret: _builtins.bool
+    """Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics."""
@@ -66,6 +70,12 @@ class SearchRequest(_message.Message):
     @_builtins.property
     def count(self) -> Global___SearchCounting:
         """Return counts instead of hits. Cannot be combined with `limit`, `follow` or `cursor`."""
+
+    @_builtins.property
+    def offsets(self) -> Global___SearchOffsets:
+        """Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
+        version 0.3.0 ignore it.
+        """
 
     def __init__(
         self,
@@ -81,16 +91,48 @@ class SearchRequest(_message.Message):
         text: _builtins.bool = ...,
         highlight: _builtins.bool = ...,
         count: Global___SearchCounting | None = ...,
+        interpret: _builtins.bool = ...,
+        offsets: Global___SearchOffsets | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "limit", b"limit", "offsets", b"offsets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "follow", b"follow", "highlight", b"highlight", "limit", b"limit", "newest_first", b"newest_first", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_limit", b"_limit", "count", b"count", "cursor", b"cursor", "follow", b"follow", "highlight", b"highlight", "interpret", b"interpret", "limit", b"limit", "newest_first", b"newest_first", "offsets", b"offsets", "query", b"query", "since", b"since", "text", b"text", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__limit: _TypeAlias = _typing.Literal["limit"]  # noqa: Y015
     _WhichOneofArgType__limit: _TypeAlias = _typing.Literal["_limit", b"_limit"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__limit) -> _WhichOneofReturnType__limit | None: ...
 
 Global___SearchRequest: _TypeAlias = SearchRequest  # noqa: Y015
+
+@_typing.final
+class SearchOffsets(_message.Message):
+    """A range of offsets in one partition. Offsets and partitions that do not exist have no hits."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITION_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    partition: _builtins.int
+    """Partition number."""
+    start_offset: _builtins.int
+    """The first offset."""
+    end_offset: _builtins.int
+    """The offset after the last one."""
+    def __init__(
+        self,
+        *,
+        partition: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "partition", b"partition", "start_offset", b"start_offset"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SearchOffsets: _TypeAlias = SearchOffsets  # noqa: Y015
 
 @_typing.final
 class SearchCounting(_message.Message):
@@ -173,6 +215,7 @@ class SearchHit(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     RECORD_FIELD_NUMBER: _builtins.int
     MATCHES_FIELD_NUMBER: _builtins.int
+    LINE_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     @_builtins.property
@@ -183,20 +226,142 @@ class SearchHit(_message.Message):
     def matches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The pieces of text in the record that matched, with JSON escapes decoded. Set only with `SearchRequest.highlight`."""
 
+    @_builtins.property
+    def line(self) -> Global___LogLine:
+        """The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
+        and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+        """
+
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
         record: _broker_service_pb2.SubscribedRecord | None = ...,
         matches: _abc.Iterable[_builtins.str] | None = ...,
+        line: Global___LogLine | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["matches", b"matches", "record", b"record", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "matches", b"matches", "record", b"record", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SearchHit: _TypeAlias = SearchHit  # noqa: Y015
+
+@_typing.final
+class LogLine(_message.Message):
+    """A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
+    names that other senders use, and in headers. A core field is unset if the line has no value that fits it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STRUCTURED_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
+    LEVEL_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    LOGGER_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    HOST_FIELD_NUMBER: _builtins.int
+    PID_FIELD_NUMBER: _builtins.int
+    TRACE_ID_FIELD_NUMBER: _builtins.int
+    SPAN_ID_FIELD_NUMBER: _builtins.int
+    EXCEPTION_FIELD_NUMBER: _builtins.int
+    OTHER_JSON_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    structured: _builtins.bool
+    """The fields hold the whole content of the line, as for a JSON object. Otherwise, show the record's value in place of the message."""
+    time: _builtins.str
+    """The line's own time, in ISO 8601 with a zone, and with the precision that the sender wrote."""
+    level: _builtins.str
+    """A known level has its usual name in upper case, such as WARNING for `warn`. A custom level keeps its name."""
+    message: _builtins.str
+    """The message. A message that is an object or an array stays whole in `other_json`."""
+    logger: _builtins.str
+    """Name of the logger."""
+    service: _builtins.str
+    """Name of the service."""
+    host: _builtins.str
+    """Name of the host."""
+    pid: _builtins.int
+    """Id of the process."""
+    trace_id: _builtins.str
+    """Id of the trace."""
+    span_id: _builtins.str
+    """Id of the span within the trace."""
+    exception: _builtins.str
+    """The traceback."""
+    other_json: _builtins.str
+    """A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query."""
+    request_id: _builtins.str
+    """The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`."""
+    def __init__(
+        self,
+        *,
+        structured: _builtins.bool = ...,
+        time: _builtins.str | None = ...,
+        level: _builtins.str | None = ...,
+        message: _builtins.str | None = ...,
+        logger: _builtins.str | None = ...,
+        service: _builtins.str | None = ...,
+        host: _builtins.str | None = ...,
+        pid: _builtins.int | None = ...,
+        trace_id: _builtins.str | None = ...,
+        span_id: _builtins.str | None = ...,
+        exception: _builtins.str | None = ...,
+        other_json: _builtins.str = ...,
+        request_id: _builtins.str | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "other_json", b"other_json", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "structured", b"structured", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__exception: _TypeAlias = _typing.Literal["exception"]  # noqa: Y015
+    _WhichOneofArgType__exception: _TypeAlias = _typing.Literal["_exception", b"_exception"]  # noqa: Y015
+    _WhichOneofReturnType__host: _TypeAlias = _typing.Literal["host"]  # noqa: Y015
+    _WhichOneofArgType__host: _TypeAlias = _typing.Literal["_host", b"_host"]  # noqa: Y015
+    _WhichOneofReturnType__level: _TypeAlias = _typing.Literal["level"]  # noqa: Y015
+    _WhichOneofArgType__level: _TypeAlias = _typing.Literal["_level", b"_level"]  # noqa: Y015
+    _WhichOneofReturnType__logger: _TypeAlias = _typing.Literal["logger"]  # noqa: Y015
+    _WhichOneofArgType__logger: _TypeAlias = _typing.Literal["_logger", b"_logger"]  # noqa: Y015
+    _WhichOneofReturnType__message: _TypeAlias = _typing.Literal["message"]  # noqa: Y015
+    _WhichOneofArgType__message: _TypeAlias = _typing.Literal["_message", b"_message"]  # noqa: Y015
+    _WhichOneofReturnType__pid: _TypeAlias = _typing.Literal["pid"]  # noqa: Y015
+    _WhichOneofArgType__pid: _TypeAlias = _typing.Literal["_pid", b"_pid"]  # noqa: Y015
+    _WhichOneofReturnType__request_id: _TypeAlias = _typing.Literal["request_id"]  # noqa: Y015
+    _WhichOneofArgType__request_id: _TypeAlias = _typing.Literal["_request_id", b"_request_id"]  # noqa: Y015
+    _WhichOneofReturnType__service: _TypeAlias = _typing.Literal["service"]  # noqa: Y015
+    _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
+    _WhichOneofReturnType__span_id: _TypeAlias = _typing.Literal["span_id"]  # noqa: Y015
+    _WhichOneofArgType__span_id: _TypeAlias = _typing.Literal["_span_id", b"_span_id"]  # noqa: Y015
+    _WhichOneofReturnType__time: _TypeAlias = _typing.Literal["time"]  # noqa: Y015
+    _WhichOneofArgType__time: _TypeAlias = _typing.Literal["_time", b"_time"]  # noqa: Y015
+    _WhichOneofReturnType__trace_id: _TypeAlias = _typing.Literal["trace_id"]  # noqa: Y015
+    _WhichOneofArgType__trace_id: _TypeAlias = _typing.Literal["_trace_id", b"_trace_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exception) -> _WhichOneofReturnType__exception | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__host) -> _WhichOneofReturnType__host | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__level) -> _WhichOneofReturnType__level | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__logger) -> _WhichOneofReturnType__logger | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__pid) -> _WhichOneofReturnType__pid | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__request_id) -> _WhichOneofReturnType__request_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__service) -> _WhichOneofReturnType__service | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__span_id) -> _WhichOneofReturnType__span_id | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__time) -> _WhichOneofReturnType__time | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__trace_id) -> _WhichOneofReturnType__trace_id | None: ...
+
+Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
 
 @_typing.final
 class SearchCount(_message.Message):

@@ -5,9 +5,19 @@ from dataclasses import dataclass
 from operator import attrgetter
 from time import monotonic
 
-from millstream import Consumer, MillstreamError, SearchHit, TimedOutError, TopicPartition
+from millstream import (
+    Consumer,
+    ConsumerRecord,
+    MillstreamError,
+    SearchHit,
+    TimedOutError,
+    TopicPartition,
+)
+from millstream._search.results import attach_line
 from millstream_server.cli.logs.hit_writers import Group
 from millstream_server.cli.logs.session import Session
+from millstream_server.logs.line.core_fields import interpret
+from millstream_server.logs.line.fields import Line
 
 _POLL_MS = 100
 _GROUPS_PER_WRITE = 200
@@ -34,7 +44,7 @@ def windows_around(hits: Sequence[SearchHit], distance: int) -> list[Window]:
     """Return the offsets within ``distance`` of the hits. Windows that overlap or touch are merged.
     They are sorted by their first hit."""
     windows: list[Window] = []
-    for rank, hit in sorted(enumerate(hits), key=lambda one: one[1][:3]):
+    for rank, hit in sorted(enumerate(hits), key=lambda ranked: ranked[1][:3]):
         partition = TopicPartition(hit.topic, hit.partition)
         start, end = max(0, hit.offset - distance), hit.offset + distance + 1
         if not windows or windows[-1].partition != partition or windows[-1].end < start:
@@ -61,6 +71,12 @@ def groups_around(
             yield [groups[window.rank][:: -1 if newest_first else 1] for window in some]
 
 
+def interpreted(record: SearchHit) -> SearchHit:
+    """Give a record from a consumer its core fields, with the code that brokers use for hits."""
+    line = Line(record.topic, record.key, record.value, record.headers)
+    return attach_line(record, interpret(line))
+
+
 class _Reader:
     """Reads windows with one consumer."""
 
@@ -78,7 +94,8 @@ class _Reader:
         records = {hit.offset: (hit, True) for hit in window.hits}
         try:
             for record in () if window.partition in self._failed else self._read(window):
-                records.setdefault(record.offset, (record, False))
+                if record.offset not in records:
+                    records[record.offset] = interpreted(SearchHit(*record)), False
         except MillstreamError as error:
             self._failed.add(window.partition)
             topic, number = window.partition
@@ -87,7 +104,7 @@ class _Reader:
             )
         return [records[offset] for offset in sorted(records)]
 
-    def _read(self, window: Window) -> Iterator[SearchHit]:
+    def _read(self, window: Window) -> Iterator[ConsumerRecord]:
         consumer, partition = self._consumer, window.partition
         if partition != self._partition:
             self._offsets = range(
@@ -105,7 +122,7 @@ class _Reader:
         while self._position < end:
             found = consumer.getmany(timeout_ms=_POLL_MS, max_records=end - self._position)
             if records := found.get(partition):
-                yield from (SearchHit(*one) for one in records if start <= one.offset < end)
+                yield from (record for record in records if start <= record.offset < end)
                 self._position, deadline_s = records[-1].offset + 1, monotonic() + timeout_s
             elif monotonic() > deadline_s:
                 raise TimedOutError(f"no record arrived for {timeout_s:g} s")

@@ -16,6 +16,7 @@ def follow(session: Session, form: str, since_ms: int | None, last: int | None) 
         limit=last,
         follow=True,
         highlight=form != "jsonl",
+        interpret=form != "jsonl",
     )
     stored: list[SearchHit] = []
     has_caught_up = False
@@ -48,9 +49,9 @@ def _note_waiting(session: Session) -> None:
                 principal = restricted_principal(admin)
             # A listing also has the topics that the user may describe, but not read.
             unmatched = [
-                one
-                for one in patterns
-                if not matching(one, known) or (principal and not session.can_read(one))
+                pattern
+                for pattern in patterns
+                if not matching(pattern, known) or (principal and not session.can_read(pattern))
             ]
         except MillstreamError as error:
             session.screen.warn(f"cannot check which topics match: {error.message}")

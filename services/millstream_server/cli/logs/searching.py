@@ -29,7 +29,7 @@ class Selection:
 
 def print_hits(session: Session, selection: Selection, form: str, context: int) -> None:
     """Search, and print the hits with ``context`` records before and after each."""
-    hit_lists = _hit_lists(session, selection, highlight=form in ("text", "wide"))
+    hit_lists = _hit_lists(session, selection, form)
     if form == "parquet":
         from millstream_server.cli.logs.parquet import ParquetWriter
 
@@ -58,9 +58,7 @@ def _write_all(writer: HitWriter, hit_lists: Iterable[Sequence[SearchHit]]) -> N
         writer.write(hits)
 
 
-def _hit_lists(
-    session: Session, selection: Selection, *, highlight: bool
-) -> Iterator[list[SearchHit]]:
+def _hit_lists(session: Session, selection: Selection, form: str) -> Iterator[list[SearchHit]]:
     """Yield the hits in the order in which they are printed."""
     limit = selection.limit
     backwards = selection.newest_first if limit is None else selection.keeps_newest
@@ -70,7 +68,8 @@ def _hit_lists(
         newest_first=backwards,
         # One more hit shows whether the limit hides any.
         limit=None if limit is None else limit + selection.is_default_limit,
-        highlight=highlight,
+        highlight=form in ("text", "wide"),
+        interpret=form != "jsonl",
     )
     if limit is not None:
         found = _at_most(found, limit)

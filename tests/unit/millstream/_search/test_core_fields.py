@@ -1,6 +1,8 @@
-"""The core fields of a hit are the same, whichever sender wrote the line."""
+"""The core fields of a hit are the same, whichever sender wrote the line and whichever version the
+broker has."""
 
 import json
+import pickle
 from datetime import UTC, datetime
 
 import pytest
@@ -9,16 +11,28 @@ from hypothesis import strategies as st
 
 from millstream import CoreFields, SearchHit
 from millstream._search.schema import ALIASES, NESTED
+from millstream_server.cli.logs.context import interpreted
 
 RECORD_TIME = datetime(2023, 11, 14, 22, 13, 20, tzinfo=UTC)
 
 
-def hit(line, headers=(), timestamp_ms=1_700_000_000_000):
-    value = json.dumps(line).encode() if isinstance(line, dict) else line
-    return SearchHit("logs", 0, 0, timestamp_ms, None, value, tuple(headers), 0)
+@pytest.fixture(scope="module", params=["from the broker", "fallback"])
+def hit(request):
+    def create(line, headers=(), timestamp_ms=1_700_000_000_000):
+        value = json.dumps(line).encode() if isinstance(line, dict) else line
+        record = SearchHit("logs", 0, 0, timestamp_ms, None, value, tuple(headers), 0)
+        return record if request.param == "fallback" else interpreted(record)
+
+    return create
 
 
-def test_a_line_in_the_schema_keeps_its_fields():
+def test_a_hit_is_a_tuple_of_nine_fields_that_can_be_pickled(hit):
+    found = hit({"severity_number": 17})
+    assert found == SearchHit(*found[:9])
+    assert pickle.loads(pickle.dumps(found)).core_fields() == found.core_fields()
+
+
+def test_a_line_in_the_schema_keeps_its_fields(hit):
     core = {
         "level": "ERROR",
         "message": "failed",
@@ -35,13 +49,13 @@ def test_a_line_in_the_schema_keeps_its_fields():
     assert fields == CoreFields(time=time, **core, other={"order": 5})
 
 
-def test_an_old_structlog_line_has_its_event_as_the_message():
+def test_an_old_structlog_line_has_its_event_as_the_message(hit):
     fields = hit({"event": "paid", "level": "warn", "extra": {"service": "shop"}}).core_fields()
     assert (fields.message, fields.level, fields.service) == ("paid", "WARNING", "shop")
     assert (fields.time, fields.other) == (RECORD_TIME, {})
 
 
-def test_an_old_opentelemetry_line_has_its_service_in_the_headers():
+def test_an_old_opentelemetry_line_has_its_service_in_the_headers(hit):
     line = {
         "level": "ERROR2",
         "message": {"a": 1},
@@ -54,14 +68,14 @@ def test_an_old_opentelemetry_line_has_its_service_in_the_headers():
     assert fields.other == {"attributes": {"user": "u"}}
 
 
-def test_nested_objects_hold_fields_with_dotted_names():
+def test_nested_objects_hold_fields_with_dotted_names(hit):
     line = {"log": {"level": "info"}, "service": {"name": "shop", "version": "2"}}
     fields = hit({**line, "exception": {"stacktrace": "Traceback"}}).core_fields()
     assert (fields.level, fields.service, fields.exception) == ("INFO", "shop", "Traceback")
     assert fields.other == {"service": {"version": "2"}}
 
 
-def test_values_that_do_not_fit_a_core_field_stay_among_the_others():
+def test_values_that_do_not_fit_a_core_field_stay_among_the_others(hit):
     line = {"time": "noon", "pid": "main", "exc_info": True, "host": ["a", "b"]}
     fields = hit(line).core_fields()
     assert (fields.time, fields.pid, fields.exception, fields.host) == (RECORD_TIME, *[None] * 3)
@@ -69,12 +83,16 @@ def test_values_that_do_not_fit_a_core_field_stay_among_the_others():
 
 
 @pytest.mark.parametrize("text", ['level=err service="a b" down', "[1]", '{"a": ', "{" * 5000, ""])
-def test_a_line_that_is_not_a_json_object_is_its_own_message(text):
-    one = hit(text.encode())
-    assert (one.json(), one.core_fields().message, one.core_fields().other) == (None, text, {})
+def test_a_line_that_is_not_a_json_object_is_its_own_message(hit, text):
+    found = hit(text.encode())
+    assert (found.json(), found.core_fields().message, found.core_fields().other) == (
+        None,
+        text,
+        {},
+    )
 
 
-def test_plain_text_has_logfmt_fields():
+def test_plain_text_has_logfmt_fields(hit):
     fields = hit(b'level=err service="a b" level=info').core_fields()
     assert (fields.level, fields.service) == ("ERROR", "a b")
 
@@ -91,7 +109,7 @@ VALUES = st.recursive(
 
 @settings(max_examples=50, deadline=None)
 @given(st.dictionaries(NAMES, VALUES) | st.binary() | st.none(), st.integers(-(2**63), 2**63 - 1))
-def test_any_record_fits_the_arrow_schema(line, timestamp_ms):
+def test_any_record_fits_the_arrow_schema(hit, line, timestamp_ms):
     pytest.importorskip("pyarrow")
     from millstream._search.arrow import as_batch, hits_schema
 

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from millstream._search.core_fields import core_fields
 from millstream._search.deep_json import decode_json
+from millstream._search.fallback import parse_core_fields
 
 
 class ExhaustedDecoder(json.JSONDecoder):
@@ -32,5 +32,5 @@ def test_the_parser_without_recursion_accepts_and_rejects_the_same_texts_as_pyth
 
 def test_a_deeply_nested_line_has_its_core_fields():
     line = '{"x":' + "[" * 20_000 + "]" * 20_000 + ',"level":"error","message":"deep"}'
-    fields = core_fields(line, [], 0)
+    fields = parse_core_fields(line, [], 0)
     assert (fields.level, fields.message) == ("ERROR", "deep")

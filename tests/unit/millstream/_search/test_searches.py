@@ -65,6 +65,14 @@ def numbers(hits):
     return [hit.json()["n"] for hit in hits]
 
 
+def test_the_core_fields_of_a_hit_come_from_the_broker(at):
+    with Admin(**at) as admin, Producer(**at) as producer:
+        admin.create_topics([NewTopic("numbered", 1, 1)])
+        producer.send("numbered", b'{"severity_number": 17}')
+    (interpreted,), (bare,) = search("numbered", **at), search("numbered", interpret=False, **at)
+    assert (interpreted.core_fields().level, bare.core_fields().level) == ("ERROR", None)
+
+
 def test_hits_are_sorted_by_time_and_have_the_fields_of_a_record(at):
     found = search("logs.*", "ORDER level=error", until=START_MS + 9000, highlight=True, **at)
     hits = list(found)

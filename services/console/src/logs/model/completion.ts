@@ -24,7 +24,6 @@ export class Vocabulary {
       for (const field of [...line.fields, ...line.headerFields].filter(canFilter)) {
         this.#add(field.name.replace(NESTED, ""), field.value);
       }
-      this.#add("service", line.core("service")?.value);
       this.#add("@topic", line.topic);
     }
   }

@@ -36,9 +36,10 @@ function textOrBase64(name: string, bytes: Uint8Array | undefined): Record<strin
 /** Returns a line of JSON with the fields that `millstream search` writes into a pipe. */
 export function jsonLine(line: Line): string {
   const value = textOrBase64("value", line.value);
-  const headers = line.headers.map((one) => ({
-    name: one.name,
-    ...textOrBase64("value", one.value),
+  const json = value.value && line.json();
+  const headers = line.headers.map((header) => ({
+    name: header.name,
+    ...textOrBase64("value", header.value),
   }));
   return JSON.stringify({
     topic: line.topic,
@@ -46,7 +47,7 @@ export function jsonLine(line: Line): string {
     offset: Number(line.offset),
     timestampMs: line.timestampMs,
     ...textOrBase64("key", line.key),
-    ...(value.value && line.isStructured ? { value: line.json } : value),
+    ...(json && !Array.isArray(json) ? { value: json } : value),
     ...(headers.length ? { headers } : {}),
     leaderEpoch: line.leaderEpoch,
   });

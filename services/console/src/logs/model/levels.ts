@@ -14,23 +14,12 @@ export const CLASSES = [
 export type LevelClass = (typeof CLASSES)[number]["name"];
 
 /** The usual name of each level, from the lowest to the highest. */
-export const LEVELS = schema.levels.map(([name = ""]) => name);
+export const LEVELS = schema.levels;
 
-// OpenTelemetry divides each level into four, such as ERROR, ERROR2, ERROR3 and ERROR4.
-const RANKS = new Map(
-  schema.levels.flatMap((names, rank) =>
-    names.flatMap((name) => ["", "2", "3", "4"].map((step) => [name + step, rank] as const)),
-  ),
-);
-
-/** Returns the usual name of a level in upper case. Other names are returned unchanged. */
-export function usualName(level: string): string {
-  return LEVELS[RANKS.get(level.toLowerCase()) ?? -1]?.toUpperCase() ?? level;
-}
-
+/** `level` is a name from the broker, which gives every known level its usual name. */
 export function classOf(level: string): LevelClass {
-  const rank = RANKS.get(level.toLowerCase());
-  if (rank === undefined) return "other";
+  const rank = LEVELS.indexOf(level.toLowerCase());
+  if (rank < 0) return "other";
   return (
     (["error", "warning", "info"] as const).find((name) => rank >= LEVELS.indexOf(name)) ?? "debug"
   );

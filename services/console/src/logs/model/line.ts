@@ -1,8 +1,8 @@
-/** A record as a log line. Fields are found in the same places as in the broker's queries. */
+/** A record as a log line. The broker interprets it, and this module arranges its fields for display. */
 
 import type { SubscribedRecord } from "@millstream/v1/broker_service_pb";
-import { classOf, type LevelClass, usualName } from "./levels";
-import schema from "./schema.json";
+import type { LogLine } from "@millstream/v1/search_service_pb";
+import { classOf, type LevelClass } from "./levels";
 
 export interface Field {
   /** The name in a query, such as `http.method` or `headers.host`. */
@@ -20,12 +20,10 @@ export interface Place {
   offset: bigint;
 }
 
-const PAIR = /(?<![\w.-])([\w.-]+)=(?:"([^"]*)"|(\S*))/g;
 const LONG_NUMBER = /[:,[]\s*-?[\d.]{16}/;
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
-const ALIASES: Record<string, string[]> = schema.aliases;
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 // JSON.parse rounds numbers with more than 15 digits, such as ids. Current browsers can keep them.
 const exactJson = JSON as JSON & {
@@ -73,6 +71,12 @@ function flatten(name: string, value: unknown, depth: number, fields: Field[]): 
   }
 }
 
+function present(values: Record<string, string | undefined>): Field[] {
+  return Object.entries(values).flatMap(([name, value]) =>
+    value === undefined ? [] : { name, value, searchable: true },
+  );
+}
+
 export function placeId({ topic, partition, offset }: Place): string {
   return `${topic}:${partition}:${offset}`;
 }
@@ -84,7 +88,7 @@ export function parsePlace(id: string | null): Place | undefined {
     : undefined;
 }
 
-/** The value is parsed on first use, because a fast tail shows only some of its lines. */
+/** The fields are listed on first use, because a fast tail shows only some of its lines. */
 export class Line implements Place {
   readonly partition: number;
   readonly offset: bigint;
@@ -94,13 +98,14 @@ export class Line implements Place {
   readonly value: Uint8Array | undefined;
   readonly headers: SubscribedRecord["headers"];
   readonly leaderEpoch: number;
-  #parsed?: { text: string; json: object | undefined; fields: Field[] };
+  #fields?: { columns: Field[]; other: Field[]; origin: Field[] };
 
-  /** `matches` are the pieces of text that matched the query. */
+  /** `matches` are the pieces of text that matched the query. Without `core`, the line is plain text. */
   constructor(
     readonly topic: string,
     record: SubscribedRecord,
     readonly matches: readonly string[] = [],
+    readonly core?: LogLine,
   ) {
     this.partition = record.partition;
     this.offset = record.offset;
@@ -112,37 +117,41 @@ export class Line implements Place {
     this.leaderEpoch = record.leaderEpoch;
   }
 
-  #parse() {
-    if (this.#parsed) return this.#parsed;
-    const text = this.value ? decode(this.value) : "";
-    const json = parseJson(text);
-    const fields: Field[] = [];
-    if (json && !Array.isArray(json)) flatten("", json, 0, fields);
-    else {
-      for (const [, name = "", quoted, plain] of text.matchAll(PAIR)) {
-        if (fields.push({ name, value: quoted ?? plain, searchable: true }) >= FIELDS_MAX) break;
-      }
-    }
-    this.#parsed = { text, json, fields };
-    return this.#parsed;
+  #listFields() {
+    if (this.#fields) return this.#fields;
+    const { time, level, message, service, logger, host, pid, traceId, spanId, exception } =
+      this.core ?? {};
+    const other: Field[] = [];
+    const otherJson = this.core?.otherJson ?? "{}";
+    const json = parseJson(otherJson);
+    if (json) flatten("", json, 0, other);
+    else other.push({ name: "…", value: otherJson, searchable: false });
+    const ids = { pid: pid?.toString(), trace_id: traceId, span_id: spanId };
+    this.#fields = {
+      columns: present({ time, level, message, service }),
+      other,
+      origin: present({ logger, host, ...ids, exception }),
+    };
+    return this.#fields;
   }
 
   get text(): string {
-    return this.#parse().text;
+    return this.value ? decode(this.value) : "";
   }
 
-  /** The parsed value, if it is a JSON object or array. */
-  get json(): object | undefined {
-    return this.#parse().json;
+  /** The stored value, if it is a JSON object or array, for the JSON view and for downloads. */
+  json(): object | undefined {
+    return parseJson(this.text);
   }
 
   get isStructured(): boolean {
-    return this.json !== undefined && !Array.isArray(this.json);
+    return this.core?.structured ?? false;
   }
 
-  /** The fields of a JSON object, or the `name=value` pairs of any other text. */
+  /** The core fields under their usual names, and the other fields. */
   get fields(): Field[] {
-    return this.#parse().fields;
+    const { columns, other, origin } = this.#listFields();
+    return [...columns, ...other, ...origin];
   }
 
   get headerFields(): Field[] {
@@ -153,26 +162,8 @@ export class Line implements Place {
     }));
   }
 
-  /** Finds a core field, such as `service`, also under the names that other senders give it. */
-  core(name: string): Field | undefined {
-    for (const alias of [name, ...(ALIASES[name] ?? [])]) {
-      const names = [
-        alias,
-        ...schema.nested.map((outer) => `${outer}.${alias}`),
-        `message.${alias}`,
-      ];
-      for (const wanted of names) {
-        const field = this.fields.find((one) => one.name === wanted && one.searchable && one.value);
-        if (field) return field;
-      }
-      const header = this.headerFields.find((one) => one.name === `headers.${alias}` && one.value);
-      if (header) return header;
-    }
-    return undefined;
-  }
-
   get level(): string {
-    return usualName(this.core("level")?.value ?? "");
+    return this.core?.level ?? "";
   }
 
   get levelClass(): LevelClass {
@@ -180,49 +171,36 @@ export class Line implements Place {
   }
 
   get message(): string {
-    return this.isStructured ? (this.core("message")?.value ?? "") : this.text;
+    return this.isStructured ? (this.core?.message ?? "") : this.text;
   }
 
   /** The service, or the topic if the line names none. */
   get source(): string {
-    return this.core("service")?.value ?? this.topic;
+    return this.core?.service || this.topic;
   }
 
   get traceback(): Field | undefined {
-    const field = this.core("exception");
-    // `"exc_info": true` is only a flag.
-    return field && !["true", "false"].includes(field.value ?? "") ? field : undefined;
+    return this.#listFields().origin.find(({ name, value }) => name === "exception" && value);
   }
 
   /** The field that links the lines of one request across services. */
   get trace(): { name: string; value: string } | undefined {
-    for (const name of ["trace_id", "request_id"]) {
-      const value = this.core(name)?.value;
-      if (value) return { name, value };
-    }
-    return undefined;
+    const { traceId, requestId } = this.core ?? {};
+    if (traceId) return { name: "trace_id", value: traceId };
+    return requestId ? { name: "request_id", value: requestId } : undefined;
   }
 
   /** The fields to show after the message. Those that matched the query come first. */
   get extras(): Field[] {
     if (!this.isStructured) return [];
-    const shown = ["message", "level", "service", "time"].map((name) => this.core(name));
-    const routine = [
-      "exception",
-      "host",
-      "logger",
-      "pid",
-      "trace_id",
-      "span_id",
-      "severity_number",
-    ];
-    const last = routine.map((name) => this.core(name));
+    const { columns, other, origin } = this.#listFields();
     // A match of the service or the level is already visible in its own column.
-    const hidden = this.matches.filter((match) => !shown.some((field) => field?.value === match));
+    const shown = columns.map(({ value }) => value?.toLowerCase());
+    const hidden = this.matches.filter((match) => !shown.includes(match.toLowerCase()));
     const rank = (field: Field) => {
       if (hidden.some((match) => field.value?.includes(match))) return 0;
-      return last.includes(field) ? 2 : 1;
+      return field.name === "severity_number" ? 2 : 1;
     };
-    return this.fields.filter((field) => !shown.includes(field)).sort((a, b) => rank(a) - rank(b));
+    return [...other, ...origin].sort((a, b) => rank(a) - rank(b));
   }
 }

@@ -90,8 +90,12 @@ function Fields({ line }: { line: Line }) {
     ...line.headerFields,
   ];
   const fields = line.fields.filter((field) => field !== traceback);
-  if (!line.isStructured)
-    fields.unshift({ name: "message", value: line.value && line.text, searchable: true });
+  if (!line.isStructured) {
+    // In a query, the whole text is the message only if the line has no message of its own.
+    const isMessage = line.core?.message === undefined;
+    const value = line.value && line.text;
+    fields.unshift({ name: isMessage ? "message" : "text", value, searchable: isMessage });
+  }
   return (
     <>
       <div className="field-lists">

@@ -23,6 +23,7 @@ async function findTrace(query: string, timeMs: number, signal: AbortSignal) {
     since: iso(timeMs - MARGIN_MS),
     until: iso(timeMs + MARGIN_MS),
     limit: LINES_MAX,
+    interpret: true,
   };
   const lines: Line[] = [];
   let [isCut, gaps] = [false, 0];

@@ -26,8 +26,9 @@ function ColoredJson({ text }: { text: string }) {
 export function ValueView({ line, view }: { line: Line; view: "json" | "text" | "hex" }) {
   if (!line.value?.length)
     return <p className="muted">The value is {line.value ? "empty" : "null"}.</p>;
-  const isJson = view === "json" && line.json !== undefined;
-  const whole = isJson ? JSON.stringify(line.json, null, 2) : line.text;
+  const json = view === "json" ? line.json() : undefined;
+  const isJson = json !== undefined;
+  const whole = isJson ? JSON.stringify(json, null, 2) : line.text;
   const text = escaped(whole.slice(0, CHARACTERS_MAX));
   const isCut = view === "hex" ? line.value.length > HEX_BYTES_MAX : whole.length > CHARACTERS_MAX;
   return (

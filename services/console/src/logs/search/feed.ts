@@ -48,7 +48,8 @@ export class Feed {
 
   constructor(call: Search, spec: Spec) {
     this.#call = call;
-    this.#request = { ...spec, newestFirst: true, highlight: true, limit: BigInt(PAGE_LINES) };
+    const limit = BigInt(PAGE_LINES);
+    this.#request = { ...spec, newestFirst: true, highlight: true, interpret: true, limit };
   }
 
   /** Loads the first page. With `follow`, new lines are added until `stop` is called. */

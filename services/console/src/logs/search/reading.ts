@@ -1,10 +1,11 @@
 /** Reads records by their position. */
 
-import { broker } from "../../api/clients";
+import { broker, search } from "../../api/clients";
 import { checkResults } from "../../api/failure";
 import { allTopics, queryClient } from "../../api/queries";
-import { Line, type Place } from "../model/line";
+import type { Line, Place } from "../model/line";
 import { selects } from "../model/query";
+import { linesOf } from "./responses";
 
 export interface Surroundings {
   /** In the order of their offsets. */
@@ -32,16 +33,19 @@ export async function readAround(
   const [start, stop] = [within(offset - BigInt(before)), within(offset + BigInt(after + 1))];
   const lines: Line[] = [];
   if (start < stop) {
-    const request = {
-      topic,
-      partitions: [partition],
-      start: { kind: { case: "offset", value: start } as const },
-      stop: { kind: { case: "offset", value: stop } as const },
-    };
-    for await (const { records } of broker.subscribe(request, { signal })) {
-      lines.push(...records.map((record) => new Line(topic, record)));
+    const offsets = { partition, startOffset: start, endOffset: stop };
+    const request = { topics: [topic], offsets, interpret: true };
+    for await (const response of search(request, { signal })) {
+      checkResults(response.progress?.failures.filter(({ permanent }) => !permanent) ?? []);
+      for (const line of linesOf(response)) {
+        // During an upgrade, a load balancer may choose a broker that ignores `offsets`.
+        if (line.partition !== partition || line.offset < start || line.offset >= stop)
+          throw new Error("This broker is older than the console. Reload the page.");
+        lines.push(line);
+      }
     }
   }
+  lines.sort((a, b) => Number(a.offset - b.offset));
   return { lines, hasEarlier: start > first, hasLater: stop < end };
 }
 

@@ -57,7 +57,7 @@ export async function* responses(
 }
 
 export function linesOf({ hits }: SearchResponse): Line[] {
-  return hits.flatMap(({ topic, record, matches }) =>
-    record ? new Line(topic, record, matches) : [],
+  return hits.flatMap(({ topic, record, matches, line }) =>
+    record ? new Line(topic, record, matches, line) : [],
   );
 }

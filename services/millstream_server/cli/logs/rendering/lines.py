@@ -21,6 +21,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     words,
     wrapped,
 )
+from millstream_server.logs.line.fields import NESTED
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -45,8 +46,6 @@ _BLOCK_EDGE_LINES = 20
 _DEPTH_MAX = 4
 # A line's own time is shown if it differs from the record's timestamp by more than this.
 _SAME_TIME_MS = 1000
-# The objects whose fields a query finds by their bare names.
-_NESTED = ("attributes", "extra")
 # Fields that every line of some senders has. Only the wide form shows them, unless they match.
 _ROUTINE = frozenset({"severity_number", "observed_time", "trace_flags", "scope_version"})
 _LINE_BREAK = re.compile(r"\r?\n")
@@ -54,7 +53,7 @@ _NOT_TEXT = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 _NEEDS_QUOTES = re.compile(r'[\s"]|^$')
 
 
-class _Parsed(NamedTuple):
+class _Entry(NamedTuple):
     record: "SearchHit"
     core: "CoreFields"
     level: str
@@ -75,25 +74,25 @@ class LineLayout:
 
     def rows(self, records: Sequence["SearchHit"], width: int) -> Iterator[Row]:
         """Yield the rows of hits."""
-        for one in self._measured(records, width):
-            yield from self._rows(one, [], width)
+        for entry in self._measured(records, width):
+            yield from self._rows(entry, [], width)
 
     def group_rows(
         self, groups: Sequence[Sequence[tuple["SearchHit", bool]]], width: int
     ) -> Iterator[Row]:
         """Yield the rows of groups of (record, whether it is a hit). A separator before each group
         names its partition. Hits are marked, and the other records are dimmed."""
-        parsed = iter(self._measured([record for group in groups for record, _ in group], width))
+        entries = iter(self._measured([record for group in groups for record, _ in group], width))
         for group in groups:
             first = group[0][0]
             yield from self._heading_rows(first.timestamp_ms, width)
             yield [Span(f"-- {visible(first.topic)}:{first.partition}", DIM)]
             for _, is_hit in group:
-                for row in self._rows(next(parsed), [Span("> " if is_hit else "  ", BOLD)], width):
+                for row in self._rows(next(entries), [Span("> " if is_hit else "  ", BOLD)], width):
                     yield row if is_hit else [Span(span.text, DIM) for span in row]
 
-    def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_Parsed]:
-        parsed = []
+    def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_Entry]:
+        entries = []
         service_width_max = max(_SERVICE_WIDTH_MIN, min(_SERVICE_WIDTH_MAX, width // 5))
         for record in records:
             core = record.core_fields()
@@ -102,8 +101,8 @@ class LineLayout:
             if level:
                 self._level_width = max(self._level_width, _LEVEL_WIDTH_MIN, width_of(level))
             self._service_width = max(self._service_width, width_of(service))
-            parsed.append(_Parsed(record, core, level, service))
-        return parsed
+            entries.append(_Entry(record, core, level, service))
+        return entries
 
     def _heading_rows(self, timestamp_ms: int, width: int) -> Iterator[Row]:
         moment = local(timestamp_ms)
@@ -112,21 +111,21 @@ class LineLayout:
             self._heading = heading
             yield [Span(f"── {heading} ".ljust(min(width, _MESSAGE_WIDTH_MIN), "─"), DIM)]
 
-    def _rows(self, one: _Parsed, marker: Row, width: int) -> Iterator[Row]:
-        yield from self._heading_rows(one.record.timestamp_ms, width)
-        moment = local(one.record.timestamp_ms)
-        clock = f"{moment:%H:%M:%S.%f}"[:-3] if moment else str(one.record.timestamp_ms)
-        shows_service = one.service == one.core.service or not one.core.service
-        body = _Body(one.record, one.core, wide=self._wide, shows_service=shows_service)
+    def _rows(self, entry: _Entry, marker: Row, width: int) -> Iterator[Row]:
+        yield from self._heading_rows(entry.record.timestamp_ms, width)
+        moment = local(entry.record.timestamp_ms)
+        clock = f"{moment:%H:%M:%S.%f}"[:-3] if moment else str(entry.record.timestamp_ms)
+        shows_service = entry.service == entry.core.service or not entry.core.service
+        body = _Body(entry.record, entry.core, wide=self._wide, shows_service=shows_service)
         columns = [*marker, Span(f"{clock} ", DIM)]
         if self._level_width:
-            style = level_style(one.core.level or "")
+            style = level_style(entry.core.level or "")
             style = f"{BOLD};{style}" if style else BOLD
-            is_match = one.level in map(short_level, one.record.matches)
-            columns += _column(one.level, self._level_width, style, is_match)
-        name = one.core.service or one.record.topic
+            is_match = entry.level in map(short_level, entry.record.matches)
+            columns += _column(entry.level, self._level_width, style, is_match)
+        name = entry.core.service or entry.record.topic
         is_match = body.highlights.has(name)
-        columns += _column(one.service, self._service_width, color_of(name), is_match)
+        columns += _column(entry.service, self._service_width, color_of(name), is_match)
         indent = total_width(columns)
         if width - indent < _MESSAGE_WIDTH_MIN:
             indent = total_width(marker) + _NARROW_INDENT
@@ -212,7 +211,9 @@ class _Body:
             is_lead = name == "trace_id" and core.exception
             is_needed = wide or is_lead or name == "service" or self.highlights.has(value)
             (self.fields if is_needed else self.details).append(self._field(name, value))
-        self.fields += [self._field(*one) for one in hidden if wide or self.highlights.has(one[1])]
+        self.fields += [
+            self._field(name, value) for name, value in hidden if wide or self.highlights.has(value)
+        ]
         if first := self.fields or self.details:
             first[0][0] = Span("  " if self.message else "", DIM)
         if core.exception:
@@ -286,7 +287,7 @@ def _flattened(
     """Yield each value as text, under the name that a query uses for it."""
     for name, value in fields.items():
         if isinstance(value, dict) and value and depth < _DEPTH_MAX:
-            path = "" if not depth and name in _NESTED else f"{prefix}{name}."
+            path = "" if not depth and name in NESTED else f"{prefix}{name}."
             yield from _flattened(value, path, depth + 1)
         else:
             yield prefix + name, value if isinstance(value, str) else _as_json(value)

@@ -16,7 +16,7 @@ import re
 
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.levels import rank_of
-from millstream_server.logs.queries.language import foreign_syntax as habits
+from millstream_server.logs.queries.language import foreign_syntax
 from millstream_server.logs.queries.language.terms import (
     AllOf,
     AnyOf,
@@ -67,12 +67,12 @@ def parse_query(text: str) -> Term | None:
     return _Parser(text).parse()
 
 
-def hints_about(text: str) -> list[habits.Hint]:
+def hints_about(text: str) -> list[foreign_syntax.Hint]:
     """Return the hints about a query, beginning with those about negated terms. Raises
     QueryError."""
     parser = _Parser(text)
     parser.parse()
-    return sorted(dict.fromkeys(parser.hints), key=lambda one: not one.is_negated)[:_HINTS_MAX]
+    return sorted(dict.fromkeys(parser.hints), key=lambda hint: not hint.is_negated)[:_HINTS_MAX]
 
 
 class _Parser:
@@ -83,7 +83,7 @@ class _Parser:
         self._patterns = 0
         self._unicode_classes = 0
         self._negations = 0
-        self.hints: list[habits.Hint] = []
+        self.hints: list[foreign_syntax.Hint] = []
 
     def parse(self) -> Term | None:
         if len(self._text) > _QUERY_LENGTH_MAX:
@@ -154,7 +154,7 @@ class _Parser:
                 f"a field name is missing before {found[1]}; to search for this text, quote it",
                 start,
             )
-        if problem := habits.mistake_at(self._text, start):
+        if problem := foreign_syntax.mistake_at(self._text, start):
             raise QueryError(problem, start)
         name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
         if name and (found := self._take(_OPERATOR)):
@@ -163,12 +163,14 @@ class _Parser:
         is_quoted, pieces = self._at_quote(), self._pieces()
         if not is_quoted:
             is_between = self._terms > 1 and self._next() not in ("", ")")
-            self._hint(habits.hint_about_word("*".join(pieces), is_between_terms=is_between))
+            self._hint(
+                foreign_syntax.hint_about_word("*".join(pieces), is_between_terms=is_between)
+            )
         return Words(pieces)
 
     def _hint(self, text: str | None) -> None:
         if text is not None:
-            self.hints.append(habits.Hint(text, is_negated=self._negations > 0))
+            self.hints.append(foreign_syntax.Hint(text, is_negated=self._negations > 0))
 
     def _condition(self, field: Field, sign: str) -> Term:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
@@ -188,9 +190,9 @@ class _Parser:
         if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
             return ComparesLevel(field, operator.eq, rank)
         if not is_quoted:
-            hint = habits.hint_about_value(field.name, "*".join(pieces))
+            hint = foreign_syntax.hint_about_value(field.name, "*".join(pieces))
             if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
-                hint = hint or habits.hint_about_level(pieces[0])
+                hint = hint or foreign_syntax.hint_about_level(pieces[0])
             self._hint(hint)
         return Equals(field, pieces)
 
@@ -198,13 +200,13 @@ class _Parser:
         start = self._at
         is_quoted = self._at_quote()
         value = self._quoted() if is_quoted else self._unquoted()
-        if not is_quoted and (problem := habits.mistake_in_bound(value)):
+        if not is_quoted and (problem := foreign_syntax.mistake_in_bound(value)):
             raise QueryError(problem, start)
         if not field.is_level or number_in(value) is not None:
             return Compares(field, compare, value)
         if (rank := rank_of(value)) is None:
             raise QueryError(
-                f"{value!r} is not a level; the levels are {habits.LEVEL_NAMES}", start
+                f"{value!r} is not a level; the levels are {foreign_syntax.LEVEL_NAMES}", start
             )
         return ComparesLevel(field, compare, rank)
 

@@ -5,10 +5,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from millstream._search.schema import LEVELS
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.levels import SEVERITY_NUMBER, SEVERITY_RANKS, rank_of
+from millstream_server.logs.line.levels import LEVEL, LEVELS, SEVERITY_RANKS, line_rank
 
 
 class Severities(NamedTuple):
@@ -142,43 +141,25 @@ class Compares(_ValueTerm):
 
 
 class ComparesLevel(_FieldTerm):
-    """``level>=warning`` and its relatives, including ``level=warning``.
-
-    A line has one level, so that an application's own field named ``level`` cannot change it. It is
-    the first of these that is known: the field's first value, the severity number, a later value.
-    """
+    """``level>=warning`` and its relatives, including ``level=warning``."""
 
     def __init__(self, field: Field, compare: Comparison, rank: int) -> None:
         super().__init__(field)
-        self._ranks = {one for one in range(len(LEVELS)) if compare(one, rank)}
+        self._ranks = {other for other in range(len(LEVELS)) if compare(other, rank)}
         # One of the stored names of this field, "severity", is part of "severity_number".
-        self._uses_severity = field.name == "level"
+        self._uses_severity = field.name == LEVEL.name
 
     def matches(self, line: Line) -> bool:
-        return self._level(line)[0] in self._ranks
+        return line_rank(line, self._field)[0] in self._ranks
 
     def matched_texts(self, line: Line) -> Iterator[str]:
-        rank, text = self._level(line)
+        rank, text = line_rank(line, self._field)
         if text and rank in self._ranks:
             yield text
 
-    def _level(self, line: Line) -> tuple[int | None, str]:
-        """Return the rank of the line's level, and its name in the line."""
-        first, *later = self._field.texts(line) or [""]
-        if (rank := rank_of(first)) is not None:
-            return rank, first
-        if self._uses_severity and line.document is not None:
-            number = line.document.get(SEVERITY_NUMBER)
-            if type(number) is str and number in SEVERITY_RANKS:
-                return SEVERITY_RANKS[number], first
-        for text in later:
-            if (rank := rank_of(text)) is not None:
-                return rank, text
-        return None, ""
-
     def _in_value(self) -> Required:
         names = [name for rank in self._ranks for name in LEVELS[rank]]
-        numbers = frozenset(one for one, rank in SEVERITY_RANKS.items() if rank in self._ranks)
+        numbers = frozenset(text for text, rank in SEVERITY_RANKS.items() if rank in self._ranks)
         return [[*names, Severities(numbers)] if self._uses_severity and numbers else names]
 
 
@@ -267,7 +248,7 @@ class AnyOf:
     def required(self) -> Required:
         """Combine the first requirement of each term, which concerns a value if any does."""
         each = [term.required() for term in self._terms]
-        return [[text for one in each for text in one[0]]] if all(each) else ()
+        return [[text for required in each for text in required[0]]] if all(each) else ()
 
 
 def number_in(text: str) -> int | float | None:

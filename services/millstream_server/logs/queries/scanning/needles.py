@@ -38,9 +38,9 @@ class Prefilter:
         sets: list[_NeedleSet] = []
         for texts in required:
             each = [_spellings(fold(text)) for text in texts if isinstance(text, str)]
-            numbers = {n for one in texts if isinstance(one, Severities) for n in one.numbers}
+            numbers = {n for text in texts if isinstance(text, Severities) for n in text.numbers}
             if all(each):
-                needles = _without_longer({needle for one in each for needle in one})
+                needles = _without_longer({needle for spellings in each for needle in spellings})
                 sets.append((needles, _SeverityNeedles(numbers) if numbers else None))
         self._sets = sets[:_SETS_MAX]
         self._calls = 0
@@ -52,7 +52,7 @@ class Prefilter:
             return None
         lowered: bytes = stringzilla.translate(data, _LOWER_CASE)
         if self._calls % _CALLS_PER_CHOICE == 0 and len(self._sets) > 1:
-            self._sets.sort(key=lambda one: _count(_needles(one, lowered), lowered))
+            self._sets.sort(key=lambda needle_set: _count(_needles(needle_set, lowered), lowered))
         self._calls += 1
         needles = _needles(self._sets[0], lowered)
         if stringzilla.contains(lowered, _ESCAPE):
@@ -67,8 +67,8 @@ class Prefilter:
         return sorted(positions)
 
 
-def _needles(one_set: "_NeedleSet", lowered: bytes) -> list[bytes]:
-    needles, severities = one_set
+def _needles(needle_set: "_NeedleSet", lowered: bytes) -> list[bytes]:
+    needles, severities = needle_set
     return needles if severities is None else [*needles, *severities.needles_in(lowered)]
 
 
@@ -82,10 +82,10 @@ class _SeverityNeedles:
 
     def __init__(self, numbers: set[str]) -> None:
         self._usual = {
-            f'{SEVERITY_NUMBER}": {one}'.encode(): one in numbers for one in _USUAL_SEVERITIES
+            f'{SEVERITY_NUMBER}": {text}'.encode(): text in numbers for text in _USUAL_SEVERITIES
         }
         wanted = "|".join(sorted(numbers, reverse=True))
-        others = "|".join(one for one in SEVERITY_RANKS if one not in numbers) or "0"
+        others = "|".join(text for text in SEVERITY_RANKS if text not in numbers) or "0"
         # Skips the field where it plainly has another number. Matches a wanted number together with
         # the name, and only the name in any other case, such as unusual white space.
         self._pattern = re.compile(
@@ -114,13 +114,13 @@ def _spellings(folded: str) -> list[bytes]:
     such needles."""
     longest = max(_PLAIN.findall(folded), key=len, default="")
     # The replacement character also stands for bytes that are not valid UTF-8.
-    other = next((one for one in folded if one > "\x7f" and one != "\ufffd"), "")
+    other = next((char for char in folded if char > "\x7f" and char != "\ufffd"), "")
     if len(longest) >= 3 or not other:
         return [longest.encode()] if longest else []
-    characters = {one for one in (other, other.upper()) if fold(one) == other}
-    return [form.encode() for one in characters for form in (one, json.dumps(one)[1:-1])]
+    characters = {char for char in (other, other.upper()) if fold(char) == other}
+    return [form.encode() for char in characters for form in (char, json.dumps(char)[1:-1])]
 
 
 def _without_longer(needles: set[bytes]) -> list[bytes]:
     """Drop the needles that contain another one."""
-    return sorted(one for one in needles if not any(other in one for other in needles - {one}))
+    return sorted(text for text in needles if not any(other in text for other in needles - {text}))

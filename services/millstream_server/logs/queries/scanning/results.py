@@ -6,8 +6,9 @@ from operator import itemgetter
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Field, Line
-from millstream_server.logs.line.levels import usual_name
+from millstream_server.logs.line.core_fields import interpret
+from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.levels import level_name
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.plain_records import plain_record
@@ -28,7 +29,7 @@ class Hits:
         self._size_bytes = 0
         self._too_large_offset: int | None = None
         #: True if ``add`` needs the parsed line even when there is no query.
-        self.needs_lines = False
+        self.needs_lines = request.interpret
         self.is_full = False
 
     def add(
@@ -43,7 +44,12 @@ class Hits:
         if self._highlighted is not None and line is not None:
             texts = dict.fromkeys(map(_shortened, self._highlighted.matched_texts(line)))
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
+        if request.interpret and line is not None:
+            hit.line.CopyFrom(interpret(line))
         if (size_bytes := hit.ByteSize()) > _HIT_MIB_MAX << 20:
+            hit.ClearField("line")  # The record alone may fit.
+            size_bytes = hit.ByteSize()
+        if size_bytes > _HIT_MIB_MAX << 20:
             self._too_large_offset = offset
             return
         self._hits.append(((sort_ms, offset), hit))
@@ -93,13 +99,11 @@ class Counts:
 
 
 def _group(field: Field, line: Line) -> str:
-    texts = field.texts(line)
-    if not texts:
-        return ""
-    return _shortened(usual_name(texts[0]) if field.is_level else texts[0])
+    text = level_name(line, field) if field.is_level else field.first_text(line)
+    if text is None:  # A null has a group, and so does plain text as a message.
+        text = next(iter(field.texts(line)), "")
+    return _shortened(text)
 
 
 def _shortened(text: str) -> str:
-    """Shorten a text, and replace the lone surrogates that JSON allows but Protobuf does not."""
-    text = text[:_TEXT_LENGTH_MAX]
-    return text if text.isascii() else text.encode("utf-8", "replace").decode()
+    return without_surrogates(text[:_TEXT_LENGTH_MAX])

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from millstream import SearchHit
-from millstream_server.cli.logs.context import windows_around
+from millstream_server.cli.logs.context import interpreted, windows_around
 from millstream_server.cli.logs.rendering.json_lines import hit_object, json_lines
 from millstream_server.cli.logs.rendering.lines import LineLayout
 from millstream_server.cli.logs.rendering.notes import syntax_error
@@ -22,7 +22,7 @@ CONTROLS = "\x1b[2J\x1b]0;title\x07\x9b1m\r\x08\x7f\u202e\u2066\u2028"
 
 def hit(value, *matches, at=NOON_MS, topic="logs", offset=0, key=None, headers=()):
     data = json.dumps(value).encode() if isinstance(value, dict) else value
-    return SearchHit(topic, 0, offset, at, key, data, headers, 0, matches)
+    return interpreted(SearchHit(topic, 0, offset, at, key, data, headers, 0, matches))
 
 
 def shown(*hits, width=120, wide=False):

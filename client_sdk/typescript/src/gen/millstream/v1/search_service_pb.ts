@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIu8BCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZ0IICgZfbGltaXQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCJcCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkiXgoLU2VhcmNoQ291bnQSDgoGdmFsdWVzGAEgAygJEhwKD2J1Y2tldF9zdGFydF9tcxgCIAEoA0gAiAEBEg0KBWNvdW50GAMgASgEQhIKEF9idWNrZXRfc3RhcnRfbXMi/wIKDlNlYXJjaFByb2dyZXNzEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEhYKDmJ5dGVzX3NlYXJjaGVkGAMgASgEEhcKD2J5dGVzX3JlbWFpbmluZxgEIAEoBBIXCgpyZWFjaGVkX21zGAUgASgDSACIAQESLgoIZmFpbHVyZXMYBiADKAsyHC5taWxsc3RyZWFtLnYxLlNlYXJjaEZhaWx1cmUSEQoJZm9sbG93aW5nGAcgASgIEhUKDWxpbWl0X3JlYWNoZWQYCCABKAgSFQoIc2luY2VfbXMYCSABKANIAYgBARIVCgh1bnRpbF9tcxgKIAEoA0gCiAEBEg0KBWhpbnRzGAsgAygJEhUKDW5lZ2F0ZWRfaGludHMYDCADKAkSGQoRdHJhbnNhY3Rpb25faGludHMYDSADKAlCDQoLX3JlYWNoZWRfbXNCCwoJX3NpbmNlX21zQgsKCV91bnRpbF9tcyKAAQoNU2VhcmNoRmFpbHVyZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SKQoFZXJyb3IYAyABKA4yGi5taWxsc3RyZWFtLnYxLkVycm9yUmVhc29uEg8KB21lc3NhZ2UYBCABKAkSEQoJcGVybWFuZW50GAUgASgIMl0KDVNlYXJjaFNlcnZpY2USTAoGU2VhcmNoEhwubWlsbHN0cmVhbS52MS5TZWFyY2hSZXF1ZXN0Gh0ubWlsbHN0cmVhbS52MS5TZWFyY2hSZXNwb25zZSIDkAIBMAFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKCAQoJU2VhcmNoSGl0Eg0KBXRvcGljGAEgASgJEi8KBnJlY29yZBgCIAEoCzIfLm1pbGxzdHJlYW0udjEuU3Vic2NyaWJlZFJlY29yZBIPCgdtYXRjaGVzGAMgAygJEiQKBGxpbmUYBCABKAsyFi5taWxsc3RyZWFtLnYxLkxvZ0xpbmUimQMKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBAUIHCgVfdGltZUIICgZfbGV2ZWxCCgoIX21lc3NhZ2VCCQoHX2xvZ2dlckIKCghfc2VydmljZUIHCgVfaG9zdEIGCgRfcGlkQgsKCV90cmFjZV9pZEIKCghfc3Bhbl9pZEIMCgpfZXhjZXB0aW9uQg0KC19yZXF1ZXN0X2lkIl4KC1NlYXJjaENvdW50Eg4KBnZhbHVlcxgBIAMoCRIcCg9idWNrZXRfc3RhcnRfbXMYAiABKANIAIgBARINCgVjb3VudBgDIAEoBEISChBfYnVja2V0X3N0YXJ0X21zIv8CCg5TZWFyY2hQcm9ncmVzcxIYChBwYXJ0aXRpb25zX3RvdGFsGAEgASgNEhcKD3BhcnRpdGlvbnNfZG9uZRgCIAEoDRIWCg5ieXRlc19zZWFyY2hlZBgDIAEoBBIXCg9ieXRlc19yZW1haW5pbmcYBCABKAQSFwoKcmVhY2hlZF9tcxgFIAEoA0gAiAEBEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEhEKCWZvbGxvd2luZxgHIAEoCBIVCg1saW1pdF9yZWFjaGVkGAggASgIEhUKCHNpbmNlX21zGAkgASgDSAGIAQESFQoIdW50aWxfbXMYCiABKANIAogBARINCgVoaW50cxgLIAMoCRIVCg1uZWdhdGVkX2hpbnRzGAwgAygJEhkKEXRyYW5zYWN0aW9uX2hpbnRzGA0gAygJQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
  * A search.
@@ -102,6 +102,21 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
    * @generated from field: millstream.v1.SearchCounting count = 11;
    */
   count?: SearchCounting;
+
+  /**
+   * Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return.
+   *
+   * @generated from field: bool interpret = 12;
+   */
+  interpret: boolean;
+
+  /**
+   * Search only these offsets of each topic, for example to show the lines around a hit. Cannot be combined with `follow`. Brokers of
+   * version 0.3.0 ignore it.
+   *
+   * @generated from field: millstream.v1.SearchOffsets offsets = 13;
+   */
+  offsets?: SearchOffsets;
 };
 
 /**
@@ -110,6 +125,41 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
  */
 export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 0);
+
+/**
+ * A range of offsets in one partition. Offsets and partitions that do not exist have no hits.
+ *
+ * @generated from message millstream.v1.SearchOffsets
+ */
+export type SearchOffsets = Message<"millstream.v1.SearchOffsets"> & {
+  /**
+   * Partition number.
+   *
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * The first offset.
+   *
+   * @generated from field: uint64 start_offset = 2;
+   */
+  startOffset: bigint;
+
+  /**
+   * The offset after the last one.
+   *
+   * @generated from field: uint64 end_offset = 3;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.SearchOffsets.
+ * Use `create(SearchOffsetsSchema)` to create a new message.
+ */
+export const SearchOffsetsSchema: GenMessage<SearchOffsets> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 1);
 
 /**
  * How hits are grouped for counting. Without fields and without an interval, there is one group.
@@ -144,7 +194,7 @@ export type SearchCounting = Message<"millstream.v1.SearchCounting"> & {
  * Use `create(SearchCountingSchema)` to create a new message.
  */
 export const SearchCountingSchema: GenMessage<SearchCounting> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 1);
+  messageDesc(file_millstream_v1_search_service, 2);
 
 /**
  * The next part of the result. A response without hits or counts only reports progress.
@@ -186,7 +236,7 @@ export type SearchResponse = Message<"millstream.v1.SearchResponse"> & {
  * Use `create(SearchResponseSchema)` to create a new message.
  */
 export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 2);
+  messageDesc(file_millstream_v1_search_service, 3);
 
 /**
  * A record that matches the query.
@@ -214,6 +264,14 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
    * @generated from field: repeated string matches = 3;
    */
   matches: string[];
+
+  /**
+   * The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
+   * and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
+   *
+   * @generated from field: millstream.v1.LogLine line = 4;
+   */
+  line?: LogLine;
 };
 
 /**
@@ -221,7 +279,113 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
  * Use `create(SearchHitSchema)` to create a new message.
  */
 export const SearchHitSchema: GenMessage<SearchHit> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 3);
+  messageDesc(file_millstream_v1_search_service, 4);
+
+/**
+ * A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
+ * names that other senders use, and in headers. A core field is unset if the line has no value that fits it.
+ *
+ * @generated from message millstream.v1.LogLine
+ */
+export type LogLine = Message<"millstream.v1.LogLine"> & {
+  /**
+   * The fields hold the whole content of the line, as for a JSON object. Otherwise, show the record's value in place of the message.
+   *
+   * @generated from field: bool structured = 1;
+   */
+  structured: boolean;
+
+  /**
+   * The line's own time, in ISO 8601 with a zone, and with the precision that the sender wrote.
+   *
+   * @generated from field: optional string time = 2;
+   */
+  time?: string;
+
+  /**
+   * A known level has its usual name in upper case, such as WARNING for `warn`. A custom level keeps its name.
+   *
+   * @generated from field: optional string level = 3;
+   */
+  level?: string;
+
+  /**
+   * The message. A message that is an object or an array stays whole in `other_json`.
+   *
+   * @generated from field: optional string message = 4;
+   */
+  message?: string;
+
+  /**
+   * Name of the logger.
+   *
+   * @generated from field: optional string logger = 5;
+   */
+  logger?: string;
+
+  /**
+   * Name of the service.
+   *
+   * @generated from field: optional string service = 6;
+   */
+  service?: string;
+
+  /**
+   * Name of the host.
+   *
+   * @generated from field: optional string host = 7;
+   */
+  host?: string;
+
+  /**
+   * Id of the process.
+   *
+   * @generated from field: optional int64 pid = 8;
+   */
+  pid?: bigint;
+
+  /**
+   * Id of the trace.
+   *
+   * @generated from field: optional string trace_id = 9;
+   */
+  traceId?: string;
+
+  /**
+   * Id of the span within the trace.
+   *
+   * @generated from field: optional string span_id = 10;
+   */
+  spanId?: string;
+
+  /**
+   * The traceback.
+   *
+   * @generated from field: optional string exception = 11;
+   */
+  exception?: string;
+
+  /**
+   * A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query.
+   *
+   * @generated from field: string other_json = 12;
+   */
+  otherJson: string;
+
+  /**
+   * The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`.
+   *
+   * @generated from field: optional string request_id = 13;
+   */
+  requestId?: string;
+};
+
+/**
+ * Describes the message millstream.v1.LogLine.
+ * Use `create(LogLineSchema)` to create a new message.
+ */
+export const LogLineSchema: GenMessage<LogLine> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 5);
 
 /**
  * The number of hits in one group.
@@ -256,7 +420,7 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
  * Use `create(SearchCountSchema)` to create a new message.
  */
 export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 4);
+  messageDesc(file_millstream_v1_search_service, 6);
 
 /**
  * How far a search has come.
@@ -363,7 +527,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
  * Use `create(SearchProgressSchema)` to create a new message.
  */
 export const SearchProgressSchema: GenMessage<SearchProgress> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 5);
+  messageDesc(file_millstream_v1_search_service, 7);
 
 /**
  * A partition whose hits may be missing.
@@ -412,7 +576,7 @@ export type SearchFailure = Message<"millstream.v1.SearchFailure"> & {
  * Use `create(SearchFailureSchema)` to create a new message.
  */
 export const SearchFailureSchema: GenMessage<SearchFailure> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 6);
+  messageDesc(file_millstream_v1_search_service, 8);
 
 /**
  * Finds and counts records. Every broker serves it for all topics.

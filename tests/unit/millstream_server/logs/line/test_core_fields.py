@@ -1,0 +1,72 @@
+"""The fields that readers display are those that queries find."""
+
+import json
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from millstream import CoreFields
+from millstream_server.logs.line.core_fields import interpret
+from millstream_server.logs.line.fields import ALIASES, NESTED, Line
+from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.logs.queries.scanning.needles import Prefilter
+
+
+def line_of(value):
+    text = value if isinstance(value, str) else json.dumps(value)
+    return Line("logs", None, text.encode(), ())
+
+
+def core_of(line):
+    found = {field.name: value for field, value in interpret(line).ListFields()}
+    return {name: value for name, value in found.items() if name in CoreFields._fields}
+
+
+@pytest.mark.parametrize(
+    ("value", "core", "other"),
+    [
+        ({"severity_number": 17}, {"level": "ERROR"}, {"severity_number": 17}),
+        ({"level": "AUDIT", "severity_number": 17}, {"level": "AUDIT"}, {"severity_number": 17}),
+        ({"level": None, "severity": "warn"}, {"level": "WARNING"}, {"level": None}),
+        ({"message": {"level": "err"}}, {"level": "ERROR"}, {"message": {"level": "err"}}),
+        ('msg="a b" pid=7 n=1 n=2', {"message": "a b", "pid": 7}, {"n": ["1", "2"]}),
+        ({"msg": "\ud800", "\ud800": ["\ud800", 1]}, {"message": "?"}, {"?": ["?", 1]}),
+    ],
+)
+def test_a_line_is_split_into_core_fields_and_other_fields(value, core, other):
+    line = line_of(value)
+    assert (core_of(line), json.loads(interpret(line).other_json)) == (core, other)
+
+
+def test_numbers_and_times_keep_their_digits():
+    time = "2026-01-31T12:00:00.123456789Z"
+    found = interpret(line_of(f'{{"time":"{time}","id":12345678901234567890,"a":1.50,"b":NaN}}'))
+    assert found.time == time
+    assert found.other_json == '{"id":12345678901234567890,"a":1.50,"b":"NaN"}'
+
+
+def test_a_deeply_nested_value_does_not_hide_the_fields_beside_it():
+    found = interpret(line_of('{"msg":"m","a":' + "[" * 50_000 + "]" * 50_000 + ',"b":1}'))
+    assert (found.message, json.loads(found.other_json)["b"]) == ("m", 1)
+
+
+NAMES = st.sampled_from(
+    [*CoreFields._fields, *NESTED, "name", "log", "severity_number", *sum(ALIASES.values(), ())]
+)
+VALUES = st.recursive(
+    st.sampled_from([None, True, 17, 1.5, "", "warn", "x", "2026-01-31T12:00:00Z"]),
+    lambda inner: st.lists(inner, max_size=2) | st.dictionaries(NAMES, inner, max_size=3),
+    max_leaves=5,
+)
+
+
+@settings(max_examples=200, deadline=None)
+@given(st.dictionaries(NAMES, VALUES))
+def test_a_query_for_any_displayed_core_field_finds_the_line(value):
+    line = line_of(value)
+    for name, shown in core_of(line).items():
+        query = parse_query(f'{name}="{shown}"')
+        assert query.matches(line)
+        assert Prefilter(query.required()).positions_in(line.text.encode()) != []
+    assert line.fields == line_of(value).fields
