@@ -35,6 +35,7 @@ from millstream.transport.header_fields import (
     read_timeout,
 )
 from millstream.transport.windows import HeldBytes
+from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.parser import QueryError, parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
@@ -193,6 +194,7 @@ def check_query(data: bytes) -> None:
     text, _, value = data.partition(b"\n")
     with suppress(QueryError):
         query, line = parse_query(text.decode(errors="replace")), Line("topic", None, value, ())
+        interpret(line)
         if query is not None and query.matches(line):
             list(query.matched_texts(line))
             assert Prefilter(query.required()).positions_in(value) != []

@@ -75,6 +75,14 @@ class PartitionRange:
             found.size_bytes * records // max(1, found.end_offset - found.start_offset)
         )
 
+    def narrow(self, start_offset: int, end_offset: int) -> None:
+        """Keep only these offsets of a range whose end is known."""
+        assert self.end_offset is not None
+        records = max(1, self.end_offset - self.start_offset)
+        self.end_offset = min(self.end_offset, end_offset)
+        self.start_offset = min(max(self.start_offset, start_offset), self.end_offset)
+        self.size_bytes = self.size_bytes * (self.end_offset - self.start_offset) // records
+
     def finish(self) -> None:
         """Move to the end of the range, if that is known."""
         if self.end_offset is not None:
@@ -133,6 +141,12 @@ class Position:
             if (topic.topic_id, number) not in known
         ]
         self.ranges.sort(key=_order)
+
+    def skip_other_partitions(self, number: int) -> None:
+        """Empty the ranges of all other partitions. They remain, because a cursor lists all."""
+        for partition in self.ranges:
+            if partition.number != number:
+                partition.start_offset = partition.end_offset = 0
 
     def withhold(self, denials: Mapping[str, ServiceError]) -> None:
         """Stop searching the topics with these names."""

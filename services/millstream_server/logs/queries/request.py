@@ -27,6 +27,8 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
     INVALID_REQUEST if a field other than the topics and the query is invalid."""
     if request.HasField("count"):
         _check_counting(request)
+    if request.follow and request.HasField("offsets"):
+        raise _invalid("follow: cannot be combined with offsets")
     if request.cursor:
         position = Position.from_cursor(request)
     else:

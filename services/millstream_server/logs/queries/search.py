@@ -18,6 +18,7 @@ from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
+from millstream_server.logs.queries.old_leaders import interpret_hits
 from millstream_server.logs.queries.position import PartitionRange, Position
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.totals import Totals
@@ -84,6 +85,9 @@ class Search:
                     yield response
 
     async def _search_stored(self) -> _Responses:
+        offsets = self._request.offsets if self._request.HasField("offsets") else None
+        if offsets is not None:
+            self._position.skip_other_partitions(offsets.partition)
         unfinished = [partition for partition in self._position.ranges if not partition.is_done]
         for partition, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
             if found.error:
@@ -96,6 +100,8 @@ class Search:
                 partition.loss = None if self._request.follow else partition.failure
                 partition.recover()
             partition.extend(found)
+            if offsets is not None:
+                partition.narrow(offsets.start_offset, offsets.end_offset)
             partition.finish_if_before(self._position.since_ms)
         async with aclosing(self._round(unfinished, stored=True)) as responses:
             async for response in responses:
@@ -215,11 +221,15 @@ class Search:
             bytes_max=self._merge.share_bytes(chunk),
             text=asked.text,
             highlight=asked.highlight,
+            interpret=asked.interpret,
             count=asked.count if asked.HasField("count") else None,
         )
         if partition.after is not None:
             request.after.timestamp_ms, request.after.offset = partition.after
-        return await self._leaders.search_chunk(partition, request)
+        response = await self._leaders.search_chunk(partition, request)
+        if asked.interpret:
+            await interpret_hits(response.hits)
+        return response
 
     def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
         partition = self._merge.range_of(chunk)

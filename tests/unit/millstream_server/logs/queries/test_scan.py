@@ -221,3 +221,11 @@ def test_a_line_that_is_nested_too_deeply_to_parse_is_reported():
     response = scan_nested(DEPTH_MAX, "level=error")
     assert response.error == errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
     assert "offset 0 was searched as plain text" in response.message
+
+
+def test_a_hit_that_is_too_large_with_its_fields_is_returned_without_them():
+    value = b'{"message": "%s"}' % (b"x" * (8 << 20))
+    data = framed(stored_batch([(0, NOW_MS, None, value, [])]))
+    request = pb.SearchSpanRequest(end_offset=1, interpret=True, **ALL)
+    (hit,) = scan(BatchSource(data), request, is_late=bool).hits
+    assert (hit.record.value == value, hit.HasField("line")) == (True, False)

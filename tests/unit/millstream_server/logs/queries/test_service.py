@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -17,6 +18,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream.v1 import search_service_pb2_grpc as pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2 as leader_pb
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as leader_grpc
+from millstream_server.logs.queries.old_leaders import interpret_hits
 from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.rpc.table import CallTable
@@ -508,3 +510,29 @@ async def test_a_segment_whose_timestamps_cannot_be_loaded_is_scanned(node, monk
     oldest = node.replica("logs").log.segments.all[0]
     oldest.max_timestamp_ms = oldest.append_timestamp_ms = NO_TIMESTAMP_MS
     assert len((await search(node, since=str(NOW_MS)))[0]) == 200
+
+
+@pytest.mark.parametrize("text", [False, True])
+async def test_hits_from_an_old_leader_get_the_same_fields_as_other_hits(node, text):
+    node.metadata.create_topic("logs", [1], {"retention.ms": "-1"})
+    await publish(node, random_records(Random(1), range(200)))
+    interpreted, _ = await search(node, interpret=True, text=text)
+    bare, _ = await search(node, text=text)
+    assert not any(hit.HasField("line") for hit in bare)
+    await interpret_hits(bare)
+    assert bare == interpreted
+    counted = [response async for response in call(node, count={"fields": ["level"]})]
+    counts = {group.values[0]: group.count for response in counted for group in response.counts}
+    assert counts == Counter(hit.line.level for hit in interpreted)
+
+
+async def test_a_search_can_be_limited_to_some_offsets_of_one_partition(node):
+    node.metadata.create_topic("logs", [1, 1], {"retention.ms": "-1"})
+    await publish(node, lines(b"w", b"x", b"y", b"z"))
+    await publish(node, lines(b"a", b"b", b"c", b"d"), partition=1)
+    for start, end, expected in ((1, 3, b"bc"), (2, 99, b"cd"), (9, 99, b""), (3, 1, b"")):
+        offsets = {"partition": 1, "start_offset": start, "end_offset": end}
+        first, last = await search(node, offsets=offsets, limit=1)
+        rest, last = await search(node, offsets=offsets, cursor=last.cursor)
+        assert (b"".join(values_of(first + rest)), last.progress.failures) == (expected, [])
+    assert "with offsets" in (await error_from(node, offsets=offsets, follow=True)).message
