@@ -1,11 +1,11 @@
-"""The rules that assess the health of a cluster, for `DescribeHealth` and the command line.
+"""The rules that assess the health of a cluster. A broker applies them for `DescribeHealth`.
 
 This module does no I/O. The command line imports it without the server's dependencies, so it uses
 only the standard library, ``redundancy`` and ``time_formats``.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from ipaddress import ip_address
 from itertools import islice
 from typing import NamedTuple
@@ -13,26 +13,13 @@ from typing import NamedTuple
 from millstream_metadata.partitions.redundancy import Layout
 from millstream_server.runtime.text.time_formats import format_duration
 
-# The roles whose nodes register, and are fenced when they stop.
-_REGISTERED_ROLES = ("broker", "coordinator")
 _EXAMPLES_MAX = 3
-
-
-#: A part of the finding about brokers on one host.
-SHARE_A_HOST = "share a host"
-#: A part of the finding about nodes that lack a named listener.
-MISSING_LISTENER = "missing the listener"
-#: A part of the finding about partitions in which a transaction stays open.
-HELD_BACK = "held back by a transaction that has been open for over ten minutes"
-#: A part of the findings about a default retention that the cluster does not apply.
-RETENTION_NOT_APPLIED = "a lower default retention, which is not applied"
 CONFIRM_TO_DELETE = (
     "run `millstream cluster confirm-retention` to delete the data that exceeds the lower limit"
 )
 _UNITS_MS = {"ms": 1, "minutes": 60_000}
 # The same limit as in the alert MillstreamTransactionOpen.
 _TRANSACTION_AGE_MS_MAX = 600_000
-_SILENT = "not responding: check the process, the network and advertised.listeners"
 
 
 class Severity(IntEnum):
@@ -44,9 +31,44 @@ class Severity(IntEnum):
     UNKNOWN = 3
 
 
+class Code(StrEnum):
+    """The kind of a finding. Scripts match these values, so they never change."""
+
+    NO_BROKER = "NO_BROKER"
+    NO_COORDINATOR = "NO_COORDINATOR"
+    NODE_DOWN = "NODE_DOWN"
+    BROKER_NOT_RESPONDING = "BROKER_NOT_RESPONDING"
+    NO_QUORUM_LEADER = "NO_QUORUM_LEADER"
+    NO_CONTROLLER = "NO_CONTROLLER"
+    VOTER_DISCONNECTED = "VOTER_DISCONNECTED"
+    DISK_REJECTS_WRITES = "DISK_REJECTS_WRITES"
+    LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
+    UNDER_MIN_ISR = "UNDER_MIN_ISR"
+    UNDER_REPLICATED = "UNDER_REPLICATED"
+    LONG_TRANSACTION = "LONG_TRANSACTION"
+    RETENTION_UNCONFIRMED = "RETENTION_UNCONFIRMED"
+    RETENTION_MISMATCH = "RETENTION_MISMATCH"
+    RETENTION_AWAITS_UPGRADE = "RETENTION_AWAITS_UPGRADE"
+    NOT_A_VOTER = "NOT_A_VOTER"
+    TWO_VOTERS = "TWO_VOTERS"
+    MISSING_LISTENER = "MISSING_LISTENER"
+    LOW_REPLICATION_FACTOR = "LOW_REPLICATION_FACTOR"
+    UNEVEN_RACKS = "UNEVEN_RACKS"
+    SHARED_HOST = "SHARED_HOST"
+    # Only the command line reports these.
+    CLUSTER_UNAVAILABLE = "CLUSTER_UNAVAILABLE"
+    CHECK_FAILED = "CHECK_FAILED"
+
+
+# The roles whose nodes register, and are fenced when they stop.
+_CODE_BY_LOST_ROLE = {"broker": Code.NO_BROKER, "coordinator": Code.NO_COORDINATOR}
+
+
 class Finding(NamedTuple):
     """A problem of the cluster."""
 
+    #: A ``Code``, unless a broker of another version reported the finding.
+    code: str
     severity: Severity
     text: str
     node_ids: tuple[int, ...] = ()
@@ -118,6 +140,30 @@ class ClusterFacts(NamedTuple):
     overdue_broker_ids: Collection[int] = ()
 
 
+class Counts(NamedTuple):
+    """The size of a cluster. Only the nodes that are up are counted."""
+
+    brokers: int
+    coordinators: int
+    topics: int
+    partitions: int
+    leaderless_partitions: int
+    under_replicated_partitions: int
+
+
+def counts_of(facts: ClusterFacts) -> Counts:
+    """Count the nodes, the topics and the partitions."""
+    roles = [role for node in facts.nodes if not node.fenced for role in node.roles]
+    return Counts(
+        roles.count("broker"),
+        roles.count("coordinator"),
+        len({partition.topic for partition in facts.partitions}),
+        len(facts.partitions),
+        sum(not partition.has_leader for partition in facts.partitions),
+        sum(partition.under_replicated for partition in facts.partitions),
+    )
+
+
 def find_problems(
     facts: ClusterFacts, may_name: Callable[[str], bool] = lambda topic: True
 ) -> list[Finding]:
@@ -125,21 +171,35 @@ def find_problems(
     count all partitions, but name only the topics for which ``may_name`` is true."""
     down = {node.node_id for node in facts.nodes if node.fenced}
     partitions = facts.partitions
+    advice = [
+        *_check_transactions(partitions, may_name),
+        *_check_retention(facts),
+        *_check_voters(facts),
+        *_check_listeners([node for node in facts.nodes if not node.fenced]),
+        *_check_layout(facts, may_name),
+    ]
     return [
         *_check_nodes(facts.nodes),
-        *_warn(set(facts.silent_broker_ids) - down, "broker", _SILENT),
+        *not_responding(set(facts.silent_broker_ids) - down),
         *_check_quorum(facts, down),
         *(
-            Finding(Severity.CRITICAL, f"broker {node_id} rejects writes: {reason}", (node_id,))
+            Finding(
+                Code.DISK_REJECTS_WRITES,
+                Severity.CRITICAL,
+                f"broker {node_id} rejects writes: {reason}",
+                (node_id,),
+            )
             for node_id, reason in sorted(facts.disk_problems.items())
         ),
         *_check_partitions(
+            Code.LEADERLESS_PARTITIONS,
             Severity.CRITICAL,
             "without a leader",
             [partition for partition in partitions if not partition.has_leader],
             may_name,
         ),
         *_check_partitions(
+            Code.UNDER_MIN_ISR,
             Severity.CRITICAL,
             "below min.insync.replicas and rejecting writes with acks=all",
             [
@@ -150,16 +210,13 @@ def find_problems(
             may_name,
         ),
         *_check_partitions(
+            Code.UNDER_REPLICATED,
             Severity.WARNING,
             "under-replicated",
             [partition for partition in partitions if partition.under_replicated],
             may_name,
         ),
-        *_check_transactions(partitions, may_name),
-        *_check_retention(facts),
-        *_check_voters(facts),
-        *_check_listeners([node for node in facts.nodes if not node.fenced]),
-        *_check_layout(facts, may_name),
+        *(finding._replace(advisory=True) for finding in advice),
     ]
 
 
@@ -168,34 +225,42 @@ def worst(findings: Iterable[Finding]) -> Severity:
     return max((finding.severity for finding in findings), default=Severity.OK)
 
 
+def not_responding(broker_ids: Collection[int]) -> list[Finding]:
+    """Return the warning about brokers that are up but do not respond, if there are any."""
+    state = "not responding: check the process, the network and advertised.listeners"
+    return _warn(Code.BROKER_NOT_RESPONDING, broker_ids, "broker", state)
+
+
 def _check_nodes(nodes: Sequence[NodeFacts]) -> list[Finding]:
     """A node with one role is named by that role, and a node with several is named once."""
     findings = []
     lost_roles = set()
-    for role in _REGISTERED_ROLES:
+    for role, code in _CODE_BY_LOST_ROLE.items():
         with_role = [node for node in nodes if role in node.roles]
         if all(node.fenced for node in with_role):
             ids = tuple(sorted(node.node_id for node in with_role))
-            findings.append(Finding(Severity.CRITICAL, f"no {role} is up", ids))
+            findings.append(Finding(code, Severity.CRITICAL, f"no {role} is up", ids))
             lost_roles.add(role)
-    down: dict[str, list[int]] = {noun: [] for noun in (*_REGISTERED_ROLES, "node")}
+    down: dict[str, list[int]] = {noun: [] for noun in (*_CODE_BY_LOST_ROLE, "node")}
     for node in nodes:
         if node.fenced and not lost_roles.issuperset(node.roles):
             noun = next(iter(node.roles)) if len(node.roles) == 1 else "node"
             down.setdefault(noun, []).append(node.node_id)
     for noun, node_ids in down.items():
-        findings += _warn(node_ids, noun, "down")
+        findings += _warn(Code.NODE_DOWN, node_ids, noun, "down")
     return findings
 
 
 def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
     findings = []
     if not facts.quorum_has_leader:
-        findings.append(Finding(Severity.CRITICAL, "the metadata quorum has no leader"))
+        text = "the metadata quorum has no leader"
+        findings.append(Finding(Code.NO_QUORUM_LEADER, Severity.CRITICAL, text))
     elif not facts.has_controller:
-        findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
+        text = "there is no active controller"
+        findings.append(Finding(Code.NO_CONTROLLER, Severity.CRITICAL, text))
     disconnected = set(facts.disconnected_voter_ids) - down
-    return findings + _warn(disconnected, "metadata node", "not connected")
+    return findings + _warn(Code.VOTER_DISCONNECTED, disconnected, "metadata node", "not connected")
 
 
 def _check_transactions(
@@ -207,10 +272,9 @@ def _check_transactions(
         for partition in partitions
         if partition.transaction_age_ms > _TRANSACTION_AGE_MS_MAX
     ]
-    return [
-        finding._replace(text=f"{finding.text}: run `millstream transaction list`", advisory=True)
-        for finding in _check_partitions(Severity.WARNING, HELD_BACK, held, may_name)
-    ]
+    state = "held back by a transaction that has been open for over ten minutes"
+    findings = _check_partitions(Code.LONG_TRANSACTION, Severity.WARNING, state, held, may_name)
+    return _with_command(findings, "transaction list")
 
 
 def _check_retention(facts: ClusterFacts) -> list[Finding]:
@@ -218,7 +282,9 @@ def _check_retention(facts: ClusterFacts) -> list[Finding]:
     findings = []
     if facts.overdue_broker_ids:
         remedy = f"{restore_advice('log.retention.ms', -1)}, or finish the upgrade and"
-        findings.append(_lower_retention(facts.overdue_broker_ids, f": {remedy}"))
+        findings.append(
+            _lower_retention(Code.RETENTION_AWAITS_UPGRADE, facts.overdue_broker_ids, f": {remedy}")
+        )
     for setting, applied, configured in facts.retention:
         lower = {node_id: value for node_id, value in configured.items() if value != applied}
         if not lower:
@@ -229,15 +295,16 @@ def _check_retention(facts: ClusterFacts) -> list[Finding]:
             noun = "node" if len(higher_ids) == 1 else "nodes"
             remedy += f" lower it on {noun} {_listed(higher_ids)} too and"
         detail = f" ({values} instead of {format_limit(setting, applied)}): {remedy}"
-        findings.append(_lower_retention(lower, detail))
+        code = Code.RETENTION_MISMATCH if higher_ids else Code.RETENTION_UNCONFIRMED
+        findings.append(_lower_retention(code, lower, detail))
     return findings
 
 
-def _lower_retention(node_ids: Collection[int], detail: str) -> Finding:
+def _lower_retention(code: Code, node_ids: Collection[int], detail: str) -> Finding:
     ids = tuple(sorted(node_ids))
     subject = f"node {ids[0]} has" if len(ids) == 1 else f"nodes {_listed(ids)} have"
-    text = f"{subject} {RETENTION_NOT_APPLIED}{detail} {CONFIRM_TO_DELETE}"
-    return Finding(Severity.WARNING, text, ids, advisory=True)
+    text = f"{subject} a lower default retention, which is not applied{detail} {CONFIRM_TO_DELETE}"
+    return Finding(code, Severity.WARNING, text, ids)
 
 
 def format_limit(setting: str, value: int) -> str:
@@ -259,11 +326,11 @@ def _check_voters(facts: ClusterFacts) -> list[Finding]:
         return []
     running = (node.node_id for node in facts.nodes if "metadata" in node.roles and not node.fenced)
     state = "not in the metadata quorum: run `millstream metadata quorum add`, or remove the role"
-    findings = _warn(set(running) - set(facts.voter_ids), "metadata node", state)
+    findings = _warn(Code.NOT_A_VOTER, set(running) - set(facts.voter_ids), "metadata node", state)
     if len(facts.voter_ids) == 2:
         text = "the metadata quorum has two voters, and stops if either fails: add a third"
-        findings.append(Finding(Severity.WARNING, text))
-    return [finding._replace(advisory=True) for finding in findings]
+        findings.append(Finding(Code.TWO_VOTERS, Severity.WARNING, text))
+    return findings
 
 
 def _check_listeners(running: Sequence[NodeFacts]) -> list[Finding]:
@@ -278,12 +345,13 @@ def _check_listeners(running: Sequence[NodeFacts]) -> list[Finding]:
     findings = []
     for (name, node_ids), settings in lacking.items():
         remedy = f"add it to {' and '.join(settings)}, and restart"
-        state = f"{MISSING_LISTENER} {name}, which other nodes have: {remedy}"
-        findings += _warn(node_ids, "node", state)
-    return [finding._replace(advisory=True) for finding in findings]
+        state = f"missing the listener {name}, which other nodes have: {remedy}"
+        findings += _warn(Code.MISSING_LISTENER, node_ids, "node", state)
+    return findings
 
 
 def _check_partitions(
+    code: Code,
     severity: Severity,
     state: str,
     partitions: Sequence[PartitionFacts],
@@ -297,13 +365,13 @@ def _check_partitions(
         if may_name(partition.topic)
     )
     count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
-    return [Finding(severity, f"{count} {state}{_examples(named, len(partitions))}")]
+    return [Finding(code, severity, f"{count} {state}{_examples(named, len(partitions))}")]
 
 
 def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[Finding]:
-    takers = [node for node in facts.nodes if "broker" in node.roles and not node.decommissioning]
-    layout = Layout({node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in takers])
-    texts = []
+    brokers = [node for node in facts.nodes if "broker" in node.roles and not node.decommissioning]
+    layout = Layout({node.node_id: node.rack for node in facts.nodes}, [n.node_id for n in brokers])
+    findings = []
     short = (
         partition.topic
         for partition in facts.partitions
@@ -312,20 +380,24 @@ def _check_layout(facts: ClusterFacts, may_name: Callable[[str], bool]) -> list[
     if topics := list(dict.fromkeys(short)):
         count = "1 topic has" if len(topics) == 1 else f"{len(topics)} topics have"
         examples = _examples(filter(may_name, topics), len(topics))
-        texts.append(
-            f"{count} fewer than {layout.factor} replicas{examples}: "
-            "run `millstream cluster replicate`"
-        )
+        text = f"{count} fewer than {layout.factor} replicas{examples}"
+        finding = Finding(Code.LOW_REPLICATION_FACTOR, Severity.WARNING, text)
+        findings += _with_command([finding], "cluster replicate")
     crowded = [
         partition for partition in facts.partitions if layout.is_crowded(partition.target_ids)
     ]
     state = "spread unevenly over racks"
-    texts += (
-        f"{finding.text}: run `millstream partition reassign --balance`"
-        for finding in _check_partitions(Severity.WARNING, state, crowded, may_name)
+    uneven = _check_partitions(Code.UNEVEN_RACKS, Severity.WARNING, state, crowded, may_name)
+    findings += _with_command(uneven, "partition reassign --balance")
+    findings += (
+        Finding(Code.SHARED_HOST, Severity.WARNING, text) for text in _check_hosts(brokers)
     )
-    texts += _check_hosts(takers)
-    return [Finding(Severity.WARNING, text, advisory=True) for text in texts]
+    return findings
+
+
+def _with_command(findings: Iterable[Finding], command: str) -> list[Finding]:
+    remedy = f": run `millstream {command}`"
+    return [finding._replace(text=finding.text + remedy) for finding in findings]
 
 
 def _check_hosts(brokers: Sequence[NodeFacts]) -> list[str]:
@@ -334,10 +406,10 @@ def _check_hosts(brokers: Sequence[NodeFacts]) -> list[str]:
     for broker in brokers:
         by_host.setdefault(broker.host, []).append(broker)
     return [
-        f"brokers {_listed(sorted(node.node_id for node in there))} {SHARE_A_HOST}, which can "
+        f"brokers {_listed(sorted(node.node_id for node in colocated))} share a host, which can "
         "therefore hold several replicas of a partition: give them the same broker.rack"
-        for host, there in sorted(by_host.items())
-        if len(there) > 1 and _is_remote(host) and not all(node.rack for node in there)
+        for host, colocated in sorted(by_host.items())
+        if len(colocated) > 1 and _is_remote(host) and not all(node.rack for node in colocated)
     ]
 
 
@@ -365,9 +437,9 @@ def _listed(node_ids: Sequence[int]) -> str:
     return f"{', '.join(others)} and {last}" if others else last
 
 
-def _warn(node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
+def _warn(code: Code, node_ids: Collection[int], noun: str, state: str) -> list[Finding]:
     """Return a warning such as ``brokers 2 and 3 are down``, unless there are no nodes."""
     if not node_ids:
         return []
     subject, ids = nodes_are(node_ids, noun), tuple(sorted(node_ids))
-    return [Finding(Severity.WARNING, f"{subject} {state}", ids)]
+    return [Finding(code, Severity.WARNING, f"{subject} {state}", ids)]

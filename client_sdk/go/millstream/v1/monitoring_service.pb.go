@@ -128,8 +128,16 @@ type DescribeHealthResponse struct {
 	TopicCount uint32 `protobuf:"varint,3,opt,name=topic_count,json=topicCount,proto3" json:"topic_count,omitempty"`
 	// Number of partitions of those topics.
 	PartitionCount uint32 `protobuf:"varint,4,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Number of brokers that are up. Brokers of version 0.3.0 leave this count and the following ones unset.
+	BrokerCount *uint32 `protobuf:"varint,5,opt,name=broker_count,json=brokerCount,proto3,oneof" json:"broker_count,omitempty"`
+	// Number of coordinators that are up.
+	CoordinatorCount *uint32 `protobuf:"varint,6,opt,name=coordinator_count,json=coordinatorCount,proto3,oneof" json:"coordinator_count,omitempty"`
+	// Number of partitions without a leader.
+	LeaderlessPartitionCount *uint32 `protobuf:"varint,7,opt,name=leaderless_partition_count,json=leaderlessPartitionCount,proto3,oneof" json:"leaderless_partition_count,omitempty"`
+	// Number of partitions with a replica that is not in the ISR.
+	UnderReplicatedPartitionCount *uint32 `protobuf:"varint,8,opt,name=under_replicated_partition_count,json=underReplicatedPartitionCount,proto3,oneof" json:"under_replicated_partition_count,omitempty"`
+	unknownFields                 protoimpl.UnknownFields
+	sizeCache                     protoimpl.SizeCache
 }
 
 func (x *DescribeHealthResponse) Reset() {
@@ -190,6 +198,34 @@ func (x *DescribeHealthResponse) GetPartitionCount() uint32 {
 	return 0
 }
 
+func (x *DescribeHealthResponse) GetBrokerCount() uint32 {
+	if x != nil && x.BrokerCount != nil {
+		return *x.BrokerCount
+	}
+	return 0
+}
+
+func (x *DescribeHealthResponse) GetCoordinatorCount() uint32 {
+	if x != nil && x.CoordinatorCount != nil {
+		return *x.CoordinatorCount
+	}
+	return 0
+}
+
+func (x *DescribeHealthResponse) GetLeaderlessPartitionCount() uint32 {
+	if x != nil && x.LeaderlessPartitionCount != nil {
+		return *x.LeaderlessPartitionCount
+	}
+	return 0
+}
+
+func (x *DescribeHealthResponse) GetUnderReplicatedPartitionCount() uint32 {
+	if x != nil && x.UnderReplicatedPartitionCount != nil {
+		return *x.UnderReplicatedPartitionCount
+	}
+	return 0
+}
+
 // A problem of the cluster.
 type HealthFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -200,7 +236,10 @@ type HealthFinding struct {
 	// Ids of the nodes at fault. Empty if the problem is not that of a node.
 	NodeIds []uint32 `protobuf:"varint,3,rep,packed,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	// True if nothing has failed: the nodes work, but a setting, for example, needs attention.
-	Advisory      bool `protobuf:"varint,4,opt,name=advisory,proto3" json:"advisory,omitempty"`
+	Advisory bool `protobuf:"varint,4,opt,name=advisory,proto3" json:"advisory,omitempty"`
+	// The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes. Brokers of
+	// version 0.3.0 leave it empty.
+	Code          string `protobuf:"bytes,5,opt,name=code,proto3" json:"code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +300,13 @@ func (x *HealthFinding) GetAdvisory() bool {
 		return x.Advisory
 	}
 	return false
+}
+
+func (x *HealthFinding) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
 }
 
 // Rates of clients' traffic, without replication and searches.
@@ -1228,18 +1274,27 @@ var File_millstream_v1_monitoring_service_proto protoreflect.FileDescriptor
 const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\n" +
 	"&millstream/v1/monitoring_service.proto\x12\rmillstream.v1\"\x17\n" +
-	"\x15DescribeHealthRequest\"\xd1\x01\n" +
+	"\x15DescribeHealthRequest\"\xa7\x04\n" +
 	"\x16DescribeHealthResponse\x123\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x1b.millstream.v1.HealthStatusR\x06status\x128\n" +
 	"\bfindings\x18\x02 \x03(\v2\x1c.millstream.v1.HealthFindingR\bfindings\x12\x1f\n" +
 	"\vtopic_count\x18\x03 \x01(\rR\n" +
 	"topicCount\x12'\n" +
-	"\x0fpartition_count\x18\x04 \x01(\rR\x0epartitionCount\"\x8f\x01\n" +
+	"\x0fpartition_count\x18\x04 \x01(\rR\x0epartitionCount\x12&\n" +
+	"\fbroker_count\x18\x05 \x01(\rH\x00R\vbrokerCount\x88\x01\x01\x120\n" +
+	"\x11coordinator_count\x18\x06 \x01(\rH\x01R\x10coordinatorCount\x88\x01\x01\x12A\n" +
+	"\x1aleaderless_partition_count\x18\a \x01(\rH\x02R\x18leaderlessPartitionCount\x88\x01\x01\x12L\n" +
+	" under_replicated_partition_count\x18\b \x01(\rH\x03R\x1dunderReplicatedPartitionCount\x88\x01\x01B\x0f\n" +
+	"\r_broker_countB\x14\n" +
+	"\x12_coordinator_countB\x1d\n" +
+	"\x1b_leaderless_partition_countB#\n" +
+	"!_under_replicated_partition_count\"\xa3\x01\n" +
 	"\rHealthFinding\x123\n" +
 	"\x06status\x18\x01 \x01(\x0e2\x1b.millstream.v1.HealthStatusR\x06status\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x19\n" +
 	"\bnode_ids\x18\x03 \x03(\rR\anodeIds\x12\x1a\n" +
-	"\badvisory\x18\x04 \x01(\bR\badvisory\"~\n" +
+	"\badvisory\x18\x04 \x01(\bR\badvisory\x12\x12\n" +
+	"\x04code\x18\x05 \x01(\tR\x04code\"~\n" +
 	"\aTraffic\x12'\n" +
 	"\x10records_in_per_s\x18\x01 \x01(\x01R\rrecordsInPerS\x12#\n" +
 	"\x0ebytes_in_per_s\x18\x02 \x01(\x01R\vbytesInPerS\x12%\n" +
@@ -1404,6 +1459,7 @@ func file_millstream_v1_monitoring_service_proto_init() {
 	if File_millstream_v1_monitoring_service_proto != nil {
 		return
 	}
+	file_millstream_v1_monitoring_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_monitoring_service_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}

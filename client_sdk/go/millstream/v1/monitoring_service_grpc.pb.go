@@ -35,8 +35,7 @@ const (
 // not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
 // topics that the request names.
 type MonitoringServiceClient interface {
-	// Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-	// quorum has no leader.
+	// Assesses the health of the cluster. It also responds while the metadata quorum has no leader.
 	DescribeHealth(ctx context.Context, in *DescribeHealthRequest, opts ...grpc.CallOption) (*DescribeHealthResponse, error)
 	// Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing.
 	DescribeTopicUsage(ctx context.Context, in *DescribeTopicUsageRequest, opts ...grpc.CallOption) (*DescribeTopicUsageResponse, error)
@@ -103,8 +102,7 @@ func (c *monitoringServiceClient) PreviewRetention(ctx context.Context, in *Prev
 // not respond does not fail the call, but is reported in the response. The data may be up to a second old, except that of
 // topics that the request names.
 type MonitoringServiceServer interface {
-	// Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-	// quorum has no leader.
+	// Assesses the health of the cluster. It also responds while the metadata quorum has no leader.
 	DescribeHealth(context.Context, *DescribeHealthRequest) (*DescribeHealthResponse, error)
 	// Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing.
 	DescribeTopicUsage(context.Context, *DescribeTopicUsageRequest) (*DescribeTopicUsageResponse, error)

@@ -41,11 +41,16 @@ async def describe_health(operation: Operation) -> ClusterHealth:
                 finding.text,
                 tuple(finding.node_ids),
                 finding.advisory,
+                finding.code,
             )
             for finding in response.findings
         ),
         response.topic_count,
         response.partition_count,
+        _optional(response, "broker_count"),
+        _optional(response, "coordinator_count"),
+        _optional(response, "leaderless_partition_count"),
+        _optional(response, "under_replicated_partition_count"),
     )
 
 

@@ -6,22 +6,31 @@ from dataclasses import dataclass
 @dataclass(frozen=True, slots=True)
 class HealthFinding:
     """A problem of the cluster. ``node_ids`` is empty if the problem is not that of a node.
-    ``advisory`` is true if nothing has failed, but a setting, for example, needs attention."""
+    ``advisory`` is true if nothing has failed, but a setting, for example, needs attention.
+    ``code``, such as "NODE_DOWN", identifies the kind of problem. It is empty with a 0.3.0 broker.
+    """
 
     status: str
     text: str
     node_ids: tuple[int, ...]
     advisory: bool = False
+    code: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterHealth:
-    """The health of a cluster. ``status`` is "OK", "WARNING" or "CRITICAL"."""
+    """The health of a cluster. ``status`` is "OK", "WARNING" or "CRITICAL". Brokers and
+    coordinators are counted only while they are up. The optional counts are None with a 0.3.0
+    broker."""
 
     status: str
     findings: tuple[HealthFinding, ...]
     topic_count: int
     partition_count: int
+    broker_count: int | None = None
+    coordinator_count: int | None = None
+    leaderless_partition_count: int | None = None
+    under_replicated_partition_count: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

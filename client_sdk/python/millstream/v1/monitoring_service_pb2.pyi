@@ -74,12 +74,24 @@ class DescribeHealthResponse(_message.Message):
     FINDINGS_FIELD_NUMBER: _builtins.int
     TOPIC_COUNT_FIELD_NUMBER: _builtins.int
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    BROKER_COUNT_FIELD_NUMBER: _builtins.int
+    COORDINATOR_COUNT_FIELD_NUMBER: _builtins.int
+    LEADERLESS_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    UNDER_REPLICATED_PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     status: Global___HealthStatus.ValueType
     """The highest status of the findings."""
     topic_count: _builtins.int
     """Number of topics, including internal topics."""
     partition_count: _builtins.int
     """Number of partitions of those topics."""
+    broker_count: _builtins.int
+    """Number of brokers that are up. Brokers of version 0.3.0 leave this count and the following ones unset."""
+    coordinator_count: _builtins.int
+    """Number of coordinators that are up."""
+    leaderless_partition_count: _builtins.int
+    """Number of partitions without a leader."""
+    under_replicated_partition_count: _builtins.int
+    """Number of partitions with a replica that is not in the ISR."""
     @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealthFinding]:
         """The problems. Problems of nodes come first, because they usually cause the problems of partitions."""
@@ -91,12 +103,31 @@ class DescribeHealthResponse(_message.Message):
         findings: _abc.Iterable[Global___HealthFinding] | None = ...,
         topic_count: _builtins.int = ...,
         partition_count: _builtins.int = ...,
+        broker_count: _builtins.int | None = ...,
+        coordinator_count: _builtins.int | None = ...,
+        leaderless_partition_count: _builtins.int | None = ...,
+        under_replicated_partition_count: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "leaderless_partition_count", b"leaderless_partition_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "partition_count", b"partition_count", "status", b"status", "topic_count", b"topic_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count", "_coordinator_count", b"_coordinator_count", "_leaderless_partition_count", b"_leaderless_partition_count", "_under_replicated_partition_count", b"_under_replicated_partition_count", "broker_count", b"broker_count", "coordinator_count", b"coordinator_count", "findings", b"findings", "leaderless_partition_count", b"leaderless_partition_count", "partition_count", b"partition_count", "status", b"status", "topic_count", b"topic_count", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__broker_count: _TypeAlias = _typing.Literal["broker_count"]  # noqa: Y015
+    _WhichOneofArgType__broker_count: _TypeAlias = _typing.Literal["_broker_count", b"_broker_count"]  # noqa: Y015
+    _WhichOneofReturnType__coordinator_count: _TypeAlias = _typing.Literal["coordinator_count"]  # noqa: Y015
+    _WhichOneofArgType__coordinator_count: _TypeAlias = _typing.Literal["_coordinator_count", b"_coordinator_count"]  # noqa: Y015
+    _WhichOneofReturnType__leaderless_partition_count: _TypeAlias = _typing.Literal["leaderless_partition_count"]  # noqa: Y015
+    _WhichOneofArgType__leaderless_partition_count: _TypeAlias = _typing.Literal["_leaderless_partition_count", b"_leaderless_partition_count"]  # noqa: Y015
+    _WhichOneofReturnType__under_replicated_partition_count: _TypeAlias = _typing.Literal["under_replicated_partition_count"]  # noqa: Y015
+    _WhichOneofArgType__under_replicated_partition_count: _TypeAlias = _typing.Literal["_under_replicated_partition_count", b"_under_replicated_partition_count"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__broker_count) -> _WhichOneofReturnType__broker_count | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__coordinator_count) -> _WhichOneofReturnType__coordinator_count | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__leaderless_partition_count) -> _WhichOneofReturnType__leaderless_partition_count | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__under_replicated_partition_count) -> _WhichOneofReturnType__under_replicated_partition_count | None: ...
 
 Global___DescribeHealthResponse: _TypeAlias = DescribeHealthResponse  # noqa: Y015
 
@@ -110,12 +141,17 @@ class HealthFinding(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     NODE_IDS_FIELD_NUMBER: _builtins.int
     ADVISORY_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
     status: Global___HealthStatus.ValueType
     """How serious the problem is."""
     text: _builtins.str
     """A clause for people, such as `broker 3 is down`."""
     advisory: _builtins.bool
     """True if nothing has failed: the nodes work, but a setting, for example, needs attention."""
+    code: _builtins.str
+    """The kind of problem, such as `NODE_DOWN`. A code never changes, unlike the text, but later versions may add codes. Brokers of
+    version 0.3.0 leave it empty.
+    """
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Ids of the nodes at fault. Empty if the problem is not that of a node."""
@@ -127,10 +163,11 @@ class HealthFinding(_message.Message):
         text: _builtins.str = ...,
         node_ids: _abc.Iterable[_builtins.int] | None = ...,
         advisory: _builtins.bool = ...,
+        code: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advisory", b"advisory", "node_ids", b"node_ids", "status", b"status", "text", b"text"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advisory", b"advisory", "code", b"code", "node_ids", b"node_ids", "status", b"status", "text", b"text"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

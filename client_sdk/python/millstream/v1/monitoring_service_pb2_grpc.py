@@ -66,8 +66,7 @@ class MonitoringServiceServicer(object):
     """
 
     def DescribeHealth(self, request, context):
-        """Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-        quorum has no leader.
+        """Assesses the health of the cluster. It also responds while the metadata quorum has no leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -37,9 +37,7 @@ class MonitoringServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> MonitoringServiceAsyncStub: ...
     DescribeHealth: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeHealthRequest, _monitoring_service_pb2.DescribeHealthResponse]
-    """Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-    quorum has no leader.
-    """
+    """Assesses the health of the cluster. It also responds while the metadata quorum has no leader."""
     DescribeTopicUsage: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeTopicUsageRequest, _monitoring_service_pb2.DescribeTopicUsageResponse]
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _grpc.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]
@@ -58,9 +56,7 @@ class MonitoringServiceAsyncStub(MonitoringServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     DescribeHealth: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeHealthRequest, _monitoring_service_pb2.DescribeHealthResponse]  # type: ignore[assignment]
-    """Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-    quorum has no leader.
-    """
+    """Assesses the health of the cluster. It also responds while the metadata quorum has no leader."""
     DescribeTopicUsage: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeTopicUsageRequest, _monitoring_service_pb2.DescribeTopicUsageResponse]  # type: ignore[assignment]
     """Describes the size and the traffic of topics. Fails with UNKNOWN_TOPIC if a named topic is missing."""
     DescribeBrokerUsage: _aio.UnaryUnaryMultiCallable[_monitoring_service_pb2.DescribeBrokerUsageRequest, _monitoring_service_pb2.DescribeBrokerUsageResponse]  # type: ignore[assignment]
@@ -82,9 +78,7 @@ class MonitoringServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _monitoring_service_pb2.DescribeHealthRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_monitoring_service_pb2.DescribeHealthResponse, _abc.Awaitable[_monitoring_service_pb2.DescribeHealthResponse]]:
-        """Assesses the health of the cluster, with the same rules as `millstream cluster health`. It also responds while the metadata
-        quorum has no leader.
-        """
+        """Assesses the health of the cluster. It also responds while the metadata quorum has no leader."""
 
     @_abc_1.abstractmethod
     def DescribeTopicUsage(

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from operator import attrgetter
+from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
@@ -13,6 +14,7 @@ from millstream_server.cluster.health_rules import (
     PartitionFacts,
     RetentionFacts,
     Severity,
+    counts_of,
     find_problems,
     worst,
 )
@@ -25,15 +27,20 @@ _STATUSES = {
 }
 
 
-def cluster_facts(
-    image: Image,
-    quorum: DescribeQuorumResponse,
-    disks: Mapping[int, DescribeLogDirsResponse],
-    silent_broker_ids: Collection[int],
-    transaction_ages_ms: Mapping[tuple[bytes, int], int],
-    overdue_broker_ids: Collection[int],
-) -> ClusterFacts:
-    """Return the input of the rules. ``quorum`` is empty if the quorum did not respond."""
+class NodeReports(NamedTuple):
+    """The facts that are not in the image, as the other nodes reported them."""
+
+    #: Empty if the quorum did not respond.
+    quorum: DescribeQuorumResponse
+    disks: Mapping[int, DescribeLogDirsResponse]
+    silent_broker_ids: Collection[int]
+    transaction_ages_ms: Mapping[tuple[bytes, int], int]
+    overdue_broker_ids: Collection[int]
+
+
+def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
+    """Return the input of the rules."""
+    quorum = reports.quorum
     return ClusterFacts(
         nodes=[_node_facts(node) for node in image.nodes.values()],
         partitions=[
@@ -45,7 +52,7 @@ def cluster_facts(
                 len(partition.isr),
                 len(partition.isr) < partition.min_isr,
                 partition.target,
-                transaction_ages_ms.get((topic.topic_id, partition.number), 0),
+                reports.transaction_ages_ms.get((topic.topic_id, partition.number), 0),
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))
@@ -56,17 +63,17 @@ def cluster_facts(
         disconnected_voter_ids=[node.node_id for node in quorum.nodes if not node.connected],
         disk_problems={
             node_id: reason
-            for node_id, response in disks.items()
+            for node_id, response in reports.disks.items()
             for log_dir in response.log_dirs
             if (reason := log_dir.refusal or log_dir.offline_reason)
         },
-        silent_broker_ids=silent_broker_ids,
+        silent_broker_ids=reports.silent_broker_ids,
         voter_ids=[node.node_id for node in quorum.nodes],
         retention=[
             RetentionFacts(name, applied, image.retention.configured(name))
             for name, applied in image.retention.applied().items()
         ],
-        overdue_broker_ids=overdue_broker_ids,
+        overdue_broker_ids=reports.overdue_broker_ids,
     )
 
 
@@ -83,17 +90,23 @@ def _node_facts(node: NodeState) -> NodeFacts:
 def health_response(facts: ClusterFacts, access: Access) -> pb.DescribeHealthResponse:
     """Return the findings, which name only the topics that the caller may describe."""
     findings = find_problems(facts, lambda topic: access.permits(TOPIC, topic))
+    counts = counts_of(facts)
     return pb.DescribeHealthResponse(
         status=_STATUSES[worst(findings)],
         findings=[
             pb.HealthFinding(
                 status=_STATUSES[finding.severity],
+                code=finding.code,
                 text=finding.text,
                 node_ids=finding.node_ids,
                 advisory=finding.advisory,
             )
             for finding in findings
         ],
-        topic_count=len({partition.topic for partition in facts.partitions}),
-        partition_count=len(facts.partitions),
+        topic_count=counts.topics,
+        partition_count=counts.partitions,
+        broker_count=counts.brokers,
+        coordinator_count=counts.coordinators,
+        leaderless_partition_count=counts.leaderless_partitions,
+        under_replicated_partition_count=counts.under_replicated_partitions,
     )

@@ -16,13 +16,12 @@ from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.broker.forwarding.peers import Peers
-from millstream_server.broker.monitoring.health import cluster_facts, health_response
+from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
 from millstream_server.broker.monitoring.retention_preview import lowered_limits, preview_response
 from millstream_server.broker.monitoring.topic_usage import ReplicaReports
 from millstream_server.cluster.fan_out import TIMEOUT_S, TOO_OLD, SharedResult, ask_each
 from millstream_server.cluster.fresh_images import FreshImages
-from millstream_server.cluster.health_rules import ClusterFacts
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.runtime.rpc.access import (
@@ -51,16 +50,18 @@ class MonitoringServicer:
         self._plane = plane
         self._peers = peers
         self._images = FreshImages(plane)
-        self._facts = SharedResult(self._collect_facts)
+        self._health_reports = SharedResult(self._collect_health_reports)
         self._broker_usage = SharedResult(self._collect_broker_usage)
         self._all_replicas = SharedResult(partial(self._collect_replicas, ()))
 
     async def describe_health(
         self, request: pb.DescribeHealthRequest, caller: Caller
     ) -> pb.DescribeHealthResponse:
-        """Return the problems of the cluster."""
+        """Return the problems of the cluster. Only the reports of the other nodes are cached, so
+        a script that has just stopped a node does not see a healthy cluster."""
         self._check_image()
-        return health_response(await self._facts.get(), caller.access)
+        reports = await self._health_reports.get()
+        return health_response(cluster_facts(await self._images.image(), reports), caller.access)
 
     async def describe_broker_usage(
         self, request: pb.DescribeBrokerUsageRequest, caller: Caller
@@ -127,14 +128,14 @@ class MonitoringServicer:
                 indeterminate=False,
             )
 
-    async def _collect_facts(self) -> ClusterFacts:
+    async def _collect_health_reports(self) -> NodeReports:
         image = self._plane.image
 
         async def ask(node: NodeState) -> DescribeLogDirsResponse:
             method = self._peers.stub(image, node.node_id).DescribeLogDirs
             return await forward(method, _DISK_ONLY, None, TIMEOUT_S)
 
-        quorum, (disks, failures), ages_ms, overdue_ids = await asyncio.gather(
+        quorum, (disks, _), ages_ms, overdue_ids = await asyncio.gather(
             self._describe_quorum(),
             ask_each(_brokers(image), ask),
             self._transaction_ages(image),
@@ -142,8 +143,8 @@ class MonitoringServicer:
         )
         # Another broker responds if the advertised address is really that broker's.
         own = {node_id: disk for node_id, disk in disks.items() if disk.node_id == node_id}
-        silent_ids = [*failures, *disks.keys() - own]
-        return cluster_facts(self._plane.image, quorum, own, silent_ids, ages_ms, overdue_ids)
+        silent_ids = {node.node_id for node in _brokers(image) if not node.fenced} - own.keys()
+        return NodeReports(quorum, own, silent_ids, ages_ms, overdue_ids)
 
     async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:
         """Return the age of each partition's oldest open transaction. A broker that does not

@@ -1,23 +1,14 @@
-"""Applies the health rules to the documents that describe a cluster, without I/O.
+"""Presents the health that a broker reported, without I/O."""
 
-The command line collects these documents itself, so it also works with nodes that do not serve
-`DescribeHealth`.
-"""
-
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from millstream_server.cli.admin.documents import target_ids
-from millstream_server.cluster.health_rules import (
-    ClusterFacts,
-    Finding,
-    NodeFacts,
-    PartitionFacts,
-    Severity,
-    find_problems,
-    worst,
-)
+from millstream_server.cli.invocation.quantities import counted
+from millstream_server.cluster.health_rules import Counts, Finding, Severity, not_responding, worst
+
+if TYPE_CHECKING:
+    from millstream import ClusterHealth, HealthFinding
 
 
 @dataclass(frozen=True)
@@ -40,11 +31,11 @@ class Assessment:
     @property
     def summary(self) -> str:
         """The findings with the highest severity, or the counts if there are no findings."""
-        texts = [each.text for each in self.findings if each.severity == self.severity]
+        texts = [finding.text for finding in self.findings if finding.severity == self.severity]
         if texts:
             return "; ".join(texts)
-        names = ("brokers", "coordinators", "topics", "partitions")
-        return ", ".join(_counted(self.figures[name], name) for name in names)
+        nouns = ("broker", "coordinator", "topic", "partition")
+        return ", ".join(counted(self.figures[f"{noun}s"], noun) for noun in nouns)
 
     def document(self) -> dict[str, Any]:
         """Return the assessment as a machine-readable document."""
@@ -53,6 +44,7 @@ class Assessment:
             "healthy": self.is_healthy,
             "findings": [
                 {
+                    "code": str(finding.code),
                     "severity": finding.severity.name,
                     "text": finding.text,
                     "advisory": finding.advisory,
@@ -68,70 +60,27 @@ class Assessment:
         return f"MILLSTREAM {self.severity.name} - {self.summary} | {data}"
 
 
-def assess(
-    cluster: Mapping[str, Any],
-    topics: Sequence[Mapping[str, Any]],
-    quorum: Mapping[str, Any] | None,
-    disk_problems: Mapping[int, str] | None = None,
-    silent_broker_ids: Collection[int] = (),
-) -> Assessment:
-    """Assess the documents that describe the cluster, all its topics and its metadata quorum.
+def findings_of(
+    reported: Iterable["HealthFinding"], silent_ids: Collection[int]
+) -> tuple[Finding, ...]:
+    """Return the broker's findings, after a warning about any other brokers that did not respond
+    to this client. A broker cannot know whether clients can reach an advertised address."""
+    findings = [
+        Finding(found.code, Severity[found.status], found.text, found.node_ids, found.advisory)
+        for found in reported
+    ]
+    failed_ids = (finding.node_ids for finding in findings if not finding.advisory)
+    return (*not_responding(set(silent_ids).difference(*failed_ids)), *findings)
 
-    ``quorum`` is None if the quorum did not respond. ``disk_problems`` maps the ID of each broker
-    that rejects writes to the reason.
-    """
-    nodes = [
-        NodeFacts(
-            node["nodeId"],
-            node["roles"],
-            node["fenced"],
-            node["host"],
-            node["rack"],
-            node["decommissioning"],
-        )
-        for node in cluster["nodes"]
-    ]
-    partitions = [
-        PartitionFacts(
-            topic["name"],
-            partition["partition"],
-            partition.get("leaderId") is not None,
-            len(partition["replicaIds"]),
-            len(partition["inSyncReplicaIds"]),
-            partition["underMinInSyncReplicas"],
-            target_ids(partition),
-        )
-        for topic in topics
-        for partition in topic["partitions"]
-    ]
-    quorum = quorum or {"nodes": []}
-    facts = ClusterFacts(
-        nodes,
-        partitions,
-        has_controller=cluster.get("controllerId") is not None,
-        quorum_has_leader=quorum.get("leaderId") is not None,
-        disconnected_voter_ids=[
-            node["nodeId"] for node in quorum["nodes"] if not node["connected"]
-        ],
-        voter_ids=[node["nodeId"] for node in quorum["nodes"]],
-        disk_problems=disk_problems or {},
-        silent_broker_ids=silent_broker_ids,
+
+def reported_counts(health: "ClusterHealth") -> Counts | None:
+    """Return the broker's counts, or None if it is too old to report all of them."""
+    counts = (
+        health.broker_count,
+        health.coordinator_count,
+        health.topic_count,
+        health.partition_count,
+        health.leaderless_partition_count,
+        health.under_replicated_partition_count,
     )
-    figures = {
-        "brokers": sum("broker" in node.roles and not node.fenced for node in nodes),
-        "coordinators": sum("coordinator" in node.roles and not node.fenced for node in nodes),
-        "topics": len(topics),
-        "partitions": len(partitions),
-        "leaderless_partitions": sum(not partition.has_leader for partition in partitions),
-        "under_replicated_partitions": sum(partition.under_replicated for partition in partitions),
-    }
-    return Assessment(tuple(find_problems(facts)), figures)
-
-
-def unreachable(text: str) -> Assessment:
-    """Return the assessment of a cluster that does not respond."""
-    return Assessment((Finding(Severity.CRITICAL, text),), {})
-
-
-def _counted(number: int, plural: str) -> str:
-    return f"{number} {plural.removesuffix('s') if number == 1 else plural}"
+    return None if None in counts else Counts._make(counts)

@@ -1,21 +1,13 @@
 """``millstream health``: one line and an exit code, in the format of Nagios plug-ins."""
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin import gateway, legacy_health
 from millstream_server.cli.admin.broker_probe import probe_brokers
-from millstream_server.cli.admin.health_assessment import Assessment, assess, unreachable
+from millstream_server.cli.admin.health_assessment import Assessment, findings_of, reported_counts
 from millstream_server.cli.invocation.failures import Finished, sentence_of
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cluster.health_rules import (
-    HELD_BACK,
-    MISSING_LISTENER,
-    RETENTION_NOT_APPLIED,
-    SHARE_A_HOST,
-    Finding,
-    Severity,
-)
+from millstream_server.cluster.health_rules import Code, Finding, Severity
 
 if TYPE_CHECKING:
     from millstream import Admin
@@ -33,7 +25,7 @@ def health(invocation: Invocation) -> None:
         assessment = assess_cluster(invocation)
     except Exception as error:  # noqa: BLE001 - Nagios needs a line and exit code 3 in any case
         text = f"the check itself failed: {_reason(invocation, error)}"
-        assessment = Assessment((Finding(Severity.UNKNOWN, text),), {})
+        assessment = Assessment((Finding(Code.CHECK_FAILED, Severity.UNKNOWN, text),), {})
     if invocation.output.for_people:
         invocation.output.line(assessment.nagios_line())
     else:
@@ -50,7 +42,7 @@ def _reason(invocation: Invocation, error: Exception) -> str:
 
 
 def assess_cluster(invocation: Invocation) -> Assessment:
-    """Fetch the state of the cluster and assess it. An unreachable cluster is critical.
+    """Ask a broker for the health of the cluster. An unreachable cluster is critical.
 
     Raises PermissionDeniedError, because a caller that sees only a part cannot assess the whole.
     """
@@ -58,43 +50,23 @@ def assess_cluster(invocation: Invocation) -> Assessment:
 
     try:
         with invocation.admin() as admin:
-            probe = probe_brokers(admin, gateway.describe_cluster(admin)["nodes"])
-            # The probe may have waited for a broker that has been fenced meanwhile.
-            cluster = gateway.describe_cluster(admin)
-            topics = gateway.list_topics(admin, include_internal=True)
-            try:
-                quorum = gateway.describe_quorum(admin)
-            except PermissionDeniedError:
-                raise
-            except MillstreamError:
-                quorum = None
-            assessment = assess(cluster, topics, quorum, probe.disk_problems, probe.silent_ids)
-            return _with_broker_findings(assessment, admin)
+            return _request_assessment(admin)
     except PermissionDeniedError:
         raise
     except MillstreamError as error:
-        return unreachable(sentence_of(error, invocation.bootstrap_servers))
+        text = sentence_of(error, invocation.bootstrap_servers)
+        return Assessment((Finding(Code.CLUSTER_UNAVAILABLE, Severity.CRITICAL, text),), {})
 
 
-def _with_broker_findings(assessment: Assessment, admin: "Admin") -> Assessment:
-    """Correct the assessment with the brokers' own findings, because a client sees only the
-    addresses of its listener. Through a named listener, brokers on different machines may have the
-    same host, and no listener shows which other listeners a node lacks. Only the brokers know the
-    ages of the transactions in their partitions, and the retention settings of the nodes."""
-    from millstream import MillstreamError
+def _request_assessment(admin: "Admin") -> Assessment:
+    from millstream import UnsupportedError
 
+    # The probe comes first, because a broker may be fenced while the probe waits for it.
+    probe = probe_brokers(admin, gateway.describe_cluster(admin)["nodes"])
     try:
-        reported = {finding.text: finding.node_ids for finding in admin.describe_health().findings}
-    except MillstreamError:  # Brokers of 0.2.0 have neither the call nor named listeners.
-        return assessment
-    findings = [
-        finding
-        for finding in assessment.findings
-        if SHARE_A_HOST not in finding.text or finding.text in reported
-    ]
-    findings += (
-        Finding(Severity.WARNING, text, node_ids, advisory=True)
-        for text, node_ids in reported.items()
-        if MISSING_LISTENER in text or HELD_BACK in text or RETENTION_NOT_APPLIED in text
-    )
-    return replace(assessment, findings=tuple(findings))
+        reported = admin.describe_health()
+    except UnsupportedError:
+        return legacy_health.assess_locally(admin, probe)
+    if (counts := reported_counts(reported)) is None:
+        return legacy_health.complete(reported, admin, probe)
+    return Assessment(findings_of(reported.findings, probe.silent_ids), counts._asdict())

@@ -1,4 +1,4 @@
-"""The wording and the order of health findings."""
+"""The codes, the wording and the order of health findings."""
 
 import pytest
 
@@ -33,6 +33,46 @@ def texts(facts, **options):
 def test_brokers_that_are_down_form_one_sentence(node_ids, text):
     [finding] = find_problems(with_down(["broker"], *node_ids))
     assert (finding.text, finding.node_ids) == (text, tuple(sorted(node_ids)))
+
+
+def with_partition(**changes):
+    partition = PartitionFacts("logs", 0, True, 3, 3, False, (1, 2, 3))
+    return HEALTHY._replace(partitions=[partition._replace(**changes)])
+
+
+@pytest.mark.parametrize(
+    ("facts", "code", "severity"),
+    [
+        (with_down(["broker"], 2), "NODE_DOWN", "WARNING"),
+        (HEALTHY._replace(nodes=[NodeFacts(1, ["coordinator"], False)]), "NO_BROKER", "CRITICAL"),
+        (HEALTHY._replace(nodes=[NodeFacts(1, ["broker"], False)]), "NO_COORDINATOR", "CRITICAL"),
+        (HEALTHY._replace(quorum_has_leader=False), "NO_QUORUM_LEADER", "CRITICAL"),
+        (HEALTHY._replace(has_controller=False), "NO_CONTROLLER", "CRITICAL"),
+        (HEALTHY._replace(disconnected_voter_ids=[5]), "VOTER_DISCONNECTED", "WARNING"),
+        (HEALTHY._replace(disk_problems={1: "full"}), "DISK_REJECTS_WRITES", "CRITICAL"),
+        (with_partition(has_leader=False, under_min_isr=True), "LEADERLESS_PARTITIONS", "CRITICAL"),
+        (with_partition(under_min_isr=True), "UNDER_MIN_ISR", "CRITICAL"),
+        (with_partition(isr_count=2), "UNDER_REPLICATED", "WARNING"),
+    ],
+)
+def test_each_failure_has_a_code_and_a_severity(facts, code, severity):
+    [finding] = find_problems(facts)
+    assert (finding.code, finding.severity.name, finding.advisory) == (code, severity, False)
+
+
+@pytest.mark.parametrize(
+    ("changes", "code"),
+    [
+        ({"voter_ids": [2]}, "NOT_A_VOTER"),
+        ({"voter_ids": [1, 2]}, "TWO_VOTERS"),
+        ({"overdue_broker_ids": [1]}, "RETENTION_AWAITS_UPGRADE"),
+        ({"retention": [("log.retention.ms", 90, {1: 7, 2: 7})]}, "RETENTION_UNCONFIRMED"),
+        ({"retention": [("log.retention.ms", 90, {1: 7, 2: 90})]}, "RETENTION_MISMATCH"),
+    ],
+)
+def test_voters_and_retention_settings_get_advisory_warnings(changes, code):
+    [finding] = find_problems(HEALTHY._replace(**changes))
+    assert (finding.code, finding.severity.name, finding.advisory) == (code, "WARNING", True)
 
 
 def test_a_node_with_several_roles_is_named_once():
