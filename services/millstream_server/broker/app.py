@@ -19,7 +19,10 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.lifecycle.log_reports import LogReports
 from millstream_server.broker.lifecycle.reconciler import Reconciler
-from millstream_server.broker.lifecycle.restarting import short_without, still_copying
+from millstream_server.broker.lifecycle.restarting import (
+    count_catching_up,
+    count_under_min_isr_without,
+)
 from millstream_server.broker.maintenance.compacting import Compacting
 from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
@@ -310,7 +313,7 @@ class BrokerApp:
         """Wait until this node's replicas have rejoined their ISRs after the start, or until the
         timeout. Replicas that fall behind later are ignored."""
         left = await self._wait_for_partitions(
-            still_copying, timeout_ms, "waiting for replicas to rejoin the ISR"
+            count_catching_up, timeout_ms, "waiting for replicas to rejoin the ISR"
         )
         if left:
             _log.warning(
@@ -325,7 +328,9 @@ class BrokerApp:
         if not self._tasks or not self._cluster.in_session():
             return
         left = await self._wait_for_partitions(
-            short_without, timeout_ms, "waiting for other replicas to join the ISR before stopping"
+            count_under_min_isr_without,
+            timeout_ms,
+            "waiting for other replicas to join the ISR before stopping",
         )
         if left:
             _log.warning(

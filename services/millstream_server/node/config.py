@@ -681,7 +681,7 @@ class NodeConfig(BaseModel):
     @property
     def all_listeners(self) -> list[Listener]:
         """The listeners with their addresses and security settings, beginning with the first."""
-        return listeners_of(self.model_dump(by_alias=True), opens_kafka=self.speaks_kafka)
+        return listeners_of(self.model_dump(by_alias=True), opens_kafka=self.has_kafka_listener)
 
     @property
     def node_address(self) -> str:
@@ -709,7 +709,7 @@ class NodeConfig(BaseModel):
         )
 
     @property
-    def speaks_kafka(self) -> bool:
+    def has_kafka_listener(self) -> bool:
         """True if the node opens ``kafka.listener``."""
         return bool(self.kafka_listener) and set(self.process_roles) != {"metadata"}
 

@@ -140,7 +140,7 @@ class Cluster:
             }
         )
         addresses = {"listeners": with_ports(config.listeners, self._reserve)}
-        if config.speaks_kafka:
+        if config.has_kafka_listener:
             addresses["kafka_listener"] = with_ports(config.kafka_listener, self._reserve)
         config = self._configs[node_id] = config.model_copy(update=addresses)
         node = self._nodes[node_id] = NodeThread(config, self._clock)

@@ -59,7 +59,9 @@ class SearchState:
         self.counts += map(count_from_proto, response.counts)
         if request.follow:
             known = set(map(_identity, self._progress.failures))
-            if new := tuple(one for one in progress.failures if _identity(one) not in known):
+            if new := tuple(
+                failure for failure in progress.failures if _identity(failure) not in known
+            ):
                 _log.warning("%s", _describe(new))
         self._progress = progress
         return SearchPage([hit_from_proto(hit) for hit in response.hits], progress)
@@ -68,7 +70,7 @@ class SearchState:
         """Add the bytes and failures of earlier calls, which a cursor does not hold."""
         failures = progress.failures
         if not progress.following:
-            latest = {_place(one): one for one in (*self._earlier.failures, *failures)}
+            latest = {_place(failure): failure for failure in (*self._earlier.failures, *failures)}
             failures = tuple(latest.values())
         return replace(
             progress,
@@ -81,7 +83,9 @@ class SearchState:
         failures = self._progress.failures
         if failures and not self._allow_partial:
             error = IncompleteSearchError(_describe(failures))
-            error.failures = {_place(one): from_code(one.error, one.message) for one in failures}
+            error.failures = {
+                _place(failure): from_code(failure.error, failure.message) for failure in failures
+            }
             raise error
 
 
@@ -94,7 +98,7 @@ def _identity(failure: SearchFailure) -> tuple[TopicPartition, bool]:
 
 
 def _describe(failures: tuple[SearchFailure, ...]) -> str:
-    named = [str(one) for one in failures[:_FAILURES_NAMED_MAX]]
+    named = [str(failure) for failure in failures[:_FAILURES_NAMED_MAX]]
     if len(failures) > len(named):
         named.append(f"and {len(failures) - len(named)} more")
     count = len(set(map(_place, failures)))

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from millstream_metadata.image import Image, NodeState, PartitionState
 
 
-def still_copying(image: Image, node_id: int) -> int:
+def count_catching_up(image: Image, node_id: int) -> int:
     """Count the replicas of a node that must still catch up to rejoin the ISR.
 
     Replicas that a reassignment removes, or that do not count towards the replication factor yet,
@@ -27,7 +27,7 @@ def still_copying(image: Image, node_id: int) -> int:
     )
 
 
-def short_without(image: Image, node_id: int) -> int:
+def count_under_min_isr_without(image: Image, node_id: int) -> int:
     """Count the partitions that would fall below ``min.insync.replicas`` if the node stopped now,
     but have a replica on another available broker that is about to join the ISR."""
     return sum(

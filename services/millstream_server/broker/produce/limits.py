@@ -50,11 +50,11 @@ class ByteBudget:
             broker.requests < _PIPELINED_REQUESTS_MAX and broker.used < _PIPELINED_BYTES_MAX
         )
 
-    def has_room(self, size: int) -> bool:
+    def has_capacity(self, size: int) -> bool:
         """Return True if ``take`` would succeed."""
         if self.used and self.used + size > self._limit:
             return False
-        return self._parent is None or self._parent.has_room(size)
+        return self._parent is None or self._parent.has_capacity(size)
 
     def give_back(self, size: int) -> None:
         """Release the bytes that one request reserved."""

@@ -103,7 +103,7 @@ class ProduceStream:
             # Other streams release the broker's budget too, and they do not wake this one.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_BUDGET_RETRY_S):
-                    await self._outlet.until(partial(self._budget.has_room, held[0]))
+                    await self._outlet.until(partial(self._budget.has_capacity, held[0]))
             self._held = None
             self._take(held)
         await self._outlet.until(self._has_capacity)
@@ -140,7 +140,7 @@ class ProduceStream:
         if not pending.left:
             return self._account.limited and self._account.charge_write(size)
         # With acks=0, a producer would never see a THROTTLED error.
-        if pending.silent and not self._budget.has_room(size):
+        if pending.silent and not self._budget.has_capacity(size):
             self._held = sized_request
             return True
         self._unanswered += 1

@@ -60,7 +60,7 @@ class InSyncSet:
             self._proposed = _NO_REPLICAS
             self._recompute()
 
-    def doubt(self, partition_epoch: int) -> None:
+    def mark_in_doubt(self, partition_epoch: int) -> None:
         """Record that a proposal's outcome is unknown. It counts until the image has a newer
         partition epoch."""
         if partition_epoch == self.partition_epoch and self._proposed:

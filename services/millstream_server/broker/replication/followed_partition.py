@@ -475,7 +475,11 @@ class FollowedPartition:
         log = self._log
         if not any(is_joined(batch.header) for batch in run.batches):
             return None
-        starts = [one.open.start_offset for one in log.producers.transactional() if one.open]
+        starts = [
+            producer.open.start_offset
+            for producer in log.producers.transactional()
+            if producer.open
+        ]
         start = min(starts, default=self._inherited_end)
         return start if start < self._inherited_end else None
 

@@ -227,7 +227,7 @@ class InSyncKeeper:
         if definite:
             in_sync.withdraw(proposal.partition_epoch)
         else:
-            in_sync.doubt(proposal.partition_epoch)
+            in_sync.mark_in_doubt(proposal.partition_epoch)
         self._hold(proposal)
 
     def _hold(self, proposal: _Proposal) -> None:

@@ -167,23 +167,23 @@ class LaneQueue(PushQueue[FollowerCursor]):
         from_bytes = context.config.catch_up_from_bytes
         self._bounds = LaneBounds(from_bytes, from_bytes // 4)
 
-    def read_size(self, one: FollowerCursor, space: int) -> int:
+    def read_size(self, cursor: FollowerCursor, space: int) -> int:
         """Return how many bytes to read. This is 0 if the transfer must wait, is throttled, or
         belongs on the other lane."""
-        chosen = one.transfer.choose_lane(
-            bytes_behind(one.replica.log, one.read_offset), self._bounds
+        chosen = cursor.transfer.choose_lane(
+            bytes_behind(cursor.replica.log, cursor.read_offset), self._bounds
         )
         if chosen is not self._lane:
             if chosen is not None:  # otherwise the follower's next report queues it again
-                self._change_lane(one)
+                self._change_lane(cursor)
             return 0
-        size = super().read_size(one, space)
-        limit = self._limit(one)
+        size = super().read_size(cursor, space)
+        limit = self._limit(cursor)
         if not size or not limit:
             return size
         wait_ms = self._throttle.wait_ms(limit, self._context.clock.monotonic_ms())
         if wait_ms:
-            self.hold(one, min(wait_ms, _HELD_MS_MAX) / 1000)
+            self.hold(cursor, min(wait_ms, _HELD_MS_MAX) / 1000)
             return 0
         return min(size, max(1, limit // 4))
 

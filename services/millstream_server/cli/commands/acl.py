@@ -194,7 +194,7 @@ def delete(
             for start in range(0, len(found), _FILTERS_PER_REQUEST)
             for acl in admin.delete_acls(found[start : start + _FILTERS_PER_REQUEST])
         ]
-    if invocation.assume_yes or not output.for_people:
+    if invocation.assume_yes or not output.prints_tables:
         show_acls(output, deleted)
     output.note(f"deleted {_count(len(deleted))}")
 
@@ -304,7 +304,7 @@ def check(
             if acl.host != "*" and any(map(resource_of(acl).overlaps, resources))
         ]
     pairs = list(zip(resources, decisions, strict=True))
-    for resource, decision in pairs if output.for_people else ():
+    for resource, decision in pairs if output.prints_tables else ():
         verdict = "allowed" if decision else "denied"
         output.line(f"{name} on {resource} is {verdict}: {decision.explanation}")
     output.show(

@@ -74,7 +74,7 @@ def _show(invocation: Invocation, assessment: Assessment) -> None:
     title = f"{assessment.severity.name}: {assessment.summary}"
     if document["findings"]:
         invocation.output.show(document, Table(_FINDING_COLUMNS, document["findings"]))
-    elif invocation.output.for_people:
+    elif invocation.output.prints_tables:
         invocation.output.line(title)
     else:
         invocation.output.show(document)

@@ -26,7 +26,7 @@ def health(invocation: Invocation) -> None:
     except Exception as error:  # noqa: BLE001 - Nagios needs a line and exit code 3 in any case
         text = f"the check itself failed: {_reason(invocation, error)}"
         assessment = Assessment((Finding(Code.CHECK_FAILED, Severity.UNKNOWN, text),), {})
-    if invocation.output.for_people:
+    if invocation.output.prints_tables:
         invocation.output.line(assessment.nagios_line())
     else:
         invocation.output.show(assessment.document())

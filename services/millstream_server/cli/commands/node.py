@@ -217,7 +217,7 @@ def format_(
 
 
 def _show_owner(output: Output, folder: str, identity: "FolderIdentity") -> None:
-    if output.for_people:
+    if output.prints_tables:
         output.note(
             f"{folder} now belongs to node {identity.node_id} of cluster {identity.cluster_id}."
         )

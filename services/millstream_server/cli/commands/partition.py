@@ -162,7 +162,7 @@ def reassign(
         else:
             targets = dict.fromkeys(_partition_ids(admin, partitions or ()), target)
         rows = gateway.reassign(admin, targets, throttle, validate_only=invocation.dry_run)
-    if targets or not invocation.output.for_people:
+    if targets or not invocation.output.prints_tables:
         invocation.output.show(rows, Table(_TARGET_COLUMNS, rows))
 
 

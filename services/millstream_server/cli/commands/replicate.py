@@ -106,7 +106,7 @@ def replicate(
                 gateway.elect_leaders(admin, "preferred", None)
     document = plan.document()
     empty = "" if plan.blocked else _nothing_to_raise(plan, brokers)
-    if document["topics"] or empty or not output.for_people:
+    if document["topics"] or empty or not output.prints_tables:
         output.show(document, Table(_COLUMNS, document["topics"], empty=empty))
     if throttle and not invocation.dry_run:
         output.note(

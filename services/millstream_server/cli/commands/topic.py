@@ -131,7 +131,7 @@ def create(
             count = len(topic["partitions"])
             invocation.output.note(f"{name} {done}: {count} partition{'s' * (count != 1)}")
             topic_config.note_ineffective(invocation, topic, wanted)
-    if not invocation.output.for_people:
+    if not invocation.output.prints_tables:
         invocation.output.show(created)
 
 

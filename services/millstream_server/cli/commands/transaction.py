@@ -185,7 +185,7 @@ def _duration_ms(text: str) -> int | None:
 def _list_hanging(invocation: Invocation, topics: Sequence[str]) -> None:
     found = _find_hanging(invocation, topics)
     invocation.output.show(document(found), _hanging_table(found))
-    if found and invocation.output.for_people:
+    if found and invocation.output.prints_tables:
         options = "".join(f" --topic {shlex.quote(topic)}" for topic in topics)
         invocation.output.note(
             f"`millstream transaction abort --hanging{options}` aborts "
@@ -323,7 +323,7 @@ def _abort_hanging(
             "no hanging transaction matches; `millstream transaction list` shows the transactions "
             "that their coordinators will end"
         )
-    if output.for_people or invocation.dry_run:
+    if output.prints_tables or invocation.dry_run:
         output.show(document(found), _hanging_table(found))
     if invocation.dry_run:
         output.note(f"would abort {_count(found)}")

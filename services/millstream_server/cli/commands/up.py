@@ -190,7 +190,7 @@ def _up_embedded(
     if _ADMIN_KEY not in loaded.origins:
         flags[_ADMIN_KEY] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
     loaded = load_node_config(config_path, os.environ, flags)
-    if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.speaks_kafka:
+    if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.has_kafka_listener:
         flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
         loaded = load_node_config(config_path, os.environ, flags)
     node = loaded.config

@@ -22,7 +22,7 @@ def whoami(invocation: Invocation) -> None:
         caller = admin.describe_caller()
     row = {**document(caller), "expires": caller.expires_at_ms and time_text(caller.expires_at_ms)}
     invocation.output.show(document(caller), Table(_COLUMNS, [row]))
-    if invocation.output.for_people:
+    if invocation.output.prints_tables:
         invocation.output.note(
             f"this listener has authentication.mode={caller.authentication_mode} and "
             f"authorization.mode={caller.authorization_mode}"

@@ -59,7 +59,7 @@ class Output:
     stderr: TextIO = field(default_factory=lambda: sys.stderr)
 
     @property
-    def for_people(self) -> bool:
+    def prints_tables(self) -> bool:
         """True if results are printed as tables."""
         return self.form in ("table", "wide")
 
@@ -76,7 +76,7 @@ class Output:
     def show(self, document: Any, *tables: Table) -> None:
         """Write a result, either as the tables or as the document, depending on the format. With
         ``jsonl``, each item of a list is written on its own line."""
-        if self.for_people:
+        if self.prints_tables:
             for index, table in enumerate(tables):
                 if index and self.stdout.isatty():
                     self.line("")
@@ -93,7 +93,7 @@ class Output:
     def show_secret(self, name: str, secret: str, document: Mapping[str, Any]) -> None:
         """Write a new secret alone, so that a shell can capture it. A document includes the secret
         under ``name``."""
-        if self.for_people:
+        if self.prints_tables:
             if self.stdout.isatty():
                 self.note(f"store this {name} now, because it cannot be shown again:")
             self.line(secret)

@@ -81,7 +81,7 @@ class Announcement:
             self._output.note(f"cannot write the configuration for Prometheus: {error}")
 
     def _write(self, has_sample: bool) -> None:
-        if not self._output.for_people:
+        if not self._output.prints_tables:
             self._output.show(self._document())
             return
         secured = self._secured

@@ -41,7 +41,7 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
     if not fields and buckets is None:
         screen.write(b"%d\n" % session.hits)
     elif form == "jsonl":
-        screen.write(json_lines(count_object(one, fields, buckets) for one in counts))
+        screen.write(json_lines(count_object(count, fields, buckets) for count in counts))
     elif counts and buckets is not None:
         numbers = _bucket_numbers(counts, buckets, since_ms, last_ms)
         screen.write_rows(chart_over_time(counts, buckets, numbers, screen.width))

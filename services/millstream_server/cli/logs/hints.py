@@ -42,5 +42,5 @@ def _topics_among(session: Session, arguments: Sequence[str]) -> list[str]:
             known = {topic.name for topic in admin.list_topics()}
     except MillstreamError:
         return []  # The result of the search is valid without this hint.
-    others = sorted(known.difference(*(matching(one, known) for one in session.topics)))
+    others = sorted(known.difference(*(matching(topic, known) for topic in session.topics)))
     return [word for word in words if matching(word, others)]

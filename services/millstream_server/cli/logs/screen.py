@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TextIO
 
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.logs.rendering.notes import progress_row
-from millstream_server.cli.logs.rendering.terminal_text import DIM, YELLOW, Span, painted
+from millstream_server.cli.logs.rendering.terminal_text import DIM, YELLOW, Fragment, painted
 from millstream_server.runtime.text.control_characters import visible
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class Screen:
         self._output.bytes.write(data)
         self._output.bytes.flush()
 
-    def write_rows(self, rows: Iterable[Iterable[Span]]) -> None:
+    def write_rows(self, rows: Iterable[Iterable[Fragment]]) -> None:
         """Write styled rows to stdout."""
         stdout = self._output.stdout
         color = self._output.color and (_is_capable(stdout) or bool(os.environ.get("FORCE_COLOR")))
@@ -105,7 +105,7 @@ class Screen:
     def _print(self, text: str, style: str) -> None:
         self.erase_progress()
         stderr = self._output.stderr
-        line = painted([Span(visible(text), style)], self._output.color and _is_capable(stderr))
+        line = painted([Fragment(visible(text), style)], self._output.color and _is_capable(stderr))
         print(line, file=stderr, flush=True)
 
 

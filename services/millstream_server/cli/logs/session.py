@@ -73,32 +73,36 @@ class Session:
 
     def report_failures(self) -> None:
         """Name each partition that could not be searched, unless it has been named already."""
-        for one in self.progress.failures:
-            place, name = (one.topic, one.partition), f"{one.topic}:{one.partition}"
-            if self._follows and one.error == "PERMISSION_DENIED":
-                if one.topic not in self._forbidden:
-                    self._forbidden.add(one.topic)
-                    self.report_missing(f"{one.message}; continuing without that topic")
-            elif self._follows and not one.permanent:
+        for failure in self.progress.failures:
+            place, name = (failure.topic, failure.partition), f"{failure.topic}:{failure.partition}"
+            if self._follows and failure.error == "PERMISSION_DENIED":
+                if failure.topic not in self._forbidden:
+                    self._forbidden.add(failure.topic)
+                    self.report_missing(f"{failure.message}; continuing without that topic")
+            elif self._follows and not failure.permanent:
                 if place not in self._unavailable:
                     self._unavailable.add(place)
-                    self.report_missing(f"{name} is unavailable: {one.message}")
-            elif one not in self._losses:
-                self.report_missing(f"{name} could not be searched completely: {one.message}")
-                if one.error == "UNKNOWN_TOPIC":  # A deleted topic does not become available.
+                    self.report_missing(f"{name} is unavailable: {failure.message}")
+            elif failure not in self._losses:
+                self.report_missing(f"{name} could not be searched completely: {failure.message}")
+                if failure.error == "UNKNOWN_TOPIC":  # A deleted topic does not become available.
                     self._unavailable.discard(place)
         self._losses = set(self.progress.failures)
 
     def report_recoveries(self) -> None:
         """Name each partition that was reported, and that is being searched again."""
         failing = {
-            (one.topic, one.partition) for one in self.progress.failures if not one.permanent
+            (failure.topic, failure.partition)
+            for failure in self.progress.failures
+            if not failure.permanent
         }
         for topic, partition in sorted(self._unavailable - failing):
             self.screen.warn(f"{topic}:{partition} is available again")
         self._unavailable &= failing
         forbidden = {
-            one.topic for one in self.progress.failures if one.error == "PERMISSION_DENIED"
+            failure.topic
+            for failure in self.progress.failures
+            if failure.error == "PERMISSION_DENIED"
         }
         for topic in sorted(self._forbidden - forbidden):
             self.screen.warn(f"{topic} may be read again")

@@ -327,7 +327,7 @@ class LineSender:
             if self._announced:
                 self._announced.clear()
                 self._invocation.output.note(f"{self._topic} accepts records again")
-            if not self._invocation.output.for_people:
+            if not self._invocation.output.prints_tables:
                 self._invocation.output.json_line(
                     {
                         "topic": metadata.topic,

@@ -33,11 +33,11 @@ class RecordWriter:
 
     def __init__(self, output: Output, template: RecordFormat) -> None:
         self._output = output
-        self.format = template if output.for_people else JsonFormat()
+        self.format = template if output.prints_tables else JsonFormat()
         self._is_terminal = output.stdout.isatty()
         # JSON is text, so it is written in the encoding of stdout.
         self._recodes = (
-            not output.for_people and codecs.lookup(output.stdout.encoding).name != "utf-8"
+            not output.prints_tables and codecs.lookup(output.stdout.encoding).name != "utf-8"
         )
 
     def write(self, batches: Iterable[RecordColumns]) -> None:
@@ -58,7 +58,7 @@ class RecordWriter:
 
     def _write_escaped(self, data: bytes) -> None:
         encoding = self._output.stdout.encoding
-        if self._output.for_people:
+        if self._output.prints_tables:
             text = visible_lines(data.decode(encoding, "surrogateescape"))
         else:
             text = visible_json(data.decode())

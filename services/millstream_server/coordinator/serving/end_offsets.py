@@ -40,7 +40,7 @@ class _Known(Struct):
     # The monotonic time of the last sample.
     sampled_ms: int
     # True if the last lookup got no response, so the log may have grown since.
-    unsure: bool = False
+    may_be_stale: bool = False
     history: EndOffsetHistory = field(default_factory=EndOffsetHistory)
 
 
@@ -83,7 +83,7 @@ class EndOffsets:
             if (known := self._known.get(partition)) is None
             or known.bounds.end_offset < offset
             or known.bounds.leader_epoch < self._leader_epoch(partition)
-            or known.unsure
+            or known.may_be_stale
         ]
         before = {
             partition: self._known[partition].bounds
@@ -94,12 +94,12 @@ class EndOffsets:
         for partition in before.keys() - confirmed:
             known = self._known.get(partition)
             if known is not None and known.bounds is before[partition]:
-                known.unsure = True
+                known.may_be_stale = True
         return {
             partition: known.bounds
             for partition in last
             if (known := self._known.get(partition)) is not None
-            and not known.unsure
+            and not known.may_be_stale
             and (partition in confirmed or known.bounds.end_offset >= last[partition])
         }
 
@@ -317,6 +317,6 @@ class EndOffsets:
         has_gap = now_ms - known.sampled_ms > 2 * self._config.lag_interval_ms
         if has_gap or bounds.end_offset < known.sampled_from_offset:
             known.sampled_from_offset = bounds.end_offset
-        known.bounds, known.unsure, known.sampled_ms = bounds, False, now_ms
+        known.bounds, known.may_be_stale, known.sampled_ms = bounds, False, now_ms
         known.history.add(bounds.end_offset, now_ms)
         return True

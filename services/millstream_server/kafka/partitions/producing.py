@@ -112,7 +112,7 @@ class Producing:
             request.transactional_id or "",
         )
         parts, is_coming = self._split(request, pending)
-        if not is_coming and self._budget.has_room(exchange.request_bytes):
+        if not is_coming and self._budget.has_capacity(exchange.request_bytes):
             self._budget.take(exchange.request_bytes, 0)
             self._submit(pending, parts)
         else:
@@ -150,7 +150,7 @@ class Producing:
 
     async def _submit_later(self, request: produce.ProduceRequest, pending: _Pending) -> None:
         await self._leaders.wait_for_leadership(lambda: self._split(request, pending)[1])
-        while not self._budget.has_room(pending.exchange.request_bytes):
+        while not self._budget.has_capacity(pending.exchange.request_bytes):
             self._counters.throttle_ms += int(1000 * _CAPACITY_RETRY_S)
             await asyncio.sleep(_CAPACITY_RETRY_S)
         self._budget.take(pending.exchange.request_bytes, 0)

@@ -13,7 +13,7 @@ from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import ENTRY_BYTES_MAX
-from millstream_server.broker.lifecycle.restarting import still_copying
+from millstream_server.broker.lifecycle.restarting import count_catching_up
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
 
@@ -94,12 +94,12 @@ def test_added_partitions_keep_the_replication_factor():
 def test_a_broker_that_returns_is_ready_once_it_has_joined_the_isr():
     image, _ = execute(cluster(3), create_on(3, 1, 2))
     image = images.after(image, images.unfence(image, 3))
-    assert still_copying(image, 3) == 1
+    assert count_catching_up(image, 3) == 1
     image = images.after(image, images.in_sync(image, 7, 0, 1, 2, 3))
     partition = image.partition(ID, 0)
     assert partition.replicas == partition.isr == (3, 1, 2)
     assert (partition.reassignment, partition.under_replicated) == (None, False)
-    assert still_copying(image, 3) == 0
+    assert count_catching_up(image, 3) == 0
 
 
 def test_replicas_are_spread_evenly_over_the_brokers_that_are_down():

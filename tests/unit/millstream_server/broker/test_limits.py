@@ -22,12 +22,12 @@ def test_the_brokers_limit_counts_over_all_connections() -> None:
     first = ByteBudget(100, "connection", broker)
     second = ByteBudget(100, "connection", broker)
     first.take(80, 50)
-    assert not second.has_room(30)
+    assert not second.has_capacity(30)
     with pytest.raises(ServiceError, match="broker"):
         second.take(30, 50)
     assert second.used == 0
     first.give_back(80)
-    assert second.has_room(30)
+    assert second.has_capacity(30)
 
 
 def test_an_empty_budget_gives_way_to_one_request_of_any_size() -> None:

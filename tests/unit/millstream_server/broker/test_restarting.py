@@ -7,7 +7,10 @@ from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from millstream_metadata.image import Image, PartitionState, Reassignment
-from millstream_server.broker.lifecycle.restarting import short_without, still_copying
+from millstream_server.broker.lifecycle.restarting import (
+    count_catching_up,
+    count_under_min_isr_without,
+)
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.election_images import cluster, fenced, partition, restarted
@@ -32,47 +35,52 @@ def three_of_which_one_came_back() -> Image:
 
 def test_a_broker_that_came_back_copies_first():
     image = three_of_which_one_came_back()
-    assert [still_copying(image, node_id) for node_id in (1, 2, 3)] == [0, 0, 1]
+    assert [count_catching_up(image, node_id) for node_id in (1, 2, 3)] == [0, 0, 1]
 
 
 def test_there_is_nothing_to_wait_for_in_a_new_cluster():
-    assert still_copying(cluster(1, 2, 3), 3) == 0
-    assert still_copying(Image(), 3) == 0
+    assert count_catching_up(cluster(1, 2, 3), 3) == 0
+    assert count_catching_up(Image(), 3) == 0
 
 
 def test_nobody_waits_where_nobody_leads():
     image = fenced(three_of_which_one_came_back(), 1, 2)
     assert partition(image).leader_id is None
-    assert still_copying(image, 3) == 0
+    assert count_catching_up(image, 3) == 0
 
 
 def test_nobody_waits_for_a_failed_disk():
-    assert still_copying(with_node(three_of_which_one_came_back(), 3, log_dir_offline=True), 3) == 0
+    assert (
+        count_catching_up(with_node(three_of_which_one_came_back(), 3, log_dir_offline=True), 3)
+        == 0
+    )
 
 
 def test_nobody_waits_for_replicas_that_a_reassignment_adds_or_takes_away():
     image = three_of_which_one_came_back()
     added = replace(partition(image), min_isr=1, reassignment=Reassignment((1, 2, 3), (3,), 2))
     leaves = replace(partition(image), reassignment=Reassignment((1, 2), (), min_isr=2))
-    assert still_copying(with_partition(image, added), 3) == 0
-    assert still_copying(with_partition(image, leaves), 3) == 0
+    assert count_catching_up(with_partition(image, added), 3) == 0
+    assert count_catching_up(with_partition(image, leaves), 3) == 0
 
 
 def test_while_one_copies_the_others_are_needed():
     image = three_of_which_one_came_back()
-    assert [short_without(image, node_id) for node_id in (1, 2, 3)] == [1, 1, 0]
+    assert [count_under_min_isr_without(image, node_id) for node_id in (1, 2, 3)] == [1, 1, 0]
 
 
 def test_who_stops_waits_for_nobody_that_does_not_come():
     image = three_of_which_one_came_back()
-    assert short_without(with_node(image, 3, shutting_down=True), 1) == 0
-    assert short_without(fenced(image, 3), 1) == 0
+    assert count_under_min_isr_without(with_node(image, 3, shutting_down=True), 1) == 0
+    assert count_under_min_isr_without(fenced(image, 3), 1) == 0
 
 
 def test_nobody_waits_where_enough_are_left_or_there_are_too_few_already():
-    assert short_without(cluster(1, 2, 3, min_isr=2), 1) == 0
+    assert count_under_min_isr_without(cluster(1, 2, 3, min_isr=2), 1) == 0
     too_few = replace(partition(three_of_which_one_came_back()), isr=(1,))
-    assert short_without(with_partition(three_of_which_one_came_back(), too_few), 1) == 0
+    assert (
+        count_under_min_isr_without(with_partition(three_of_which_one_came_back(), too_few), 1) == 0
+    )
 
 
 async def test_a_broker_waits_until_it_is_in_sync_or_time_is_up(

@@ -176,7 +176,7 @@ def test_a_file_may_be_lines_as_kafka_has_them(tmp_path: Path) -> None:
 
 def test_a_node_that_only_keeps_metadata_ignores_the_kafka_listener():
     flags = {"process.roles": "metadata", "kafka.listener": "0.0.0.0:9093"}
-    assert not load_config(None, {}, flags).config.speaks_kafka
+    assert not load_config(None, {}, flags).config.has_kafka_listener
 
 
 @pytest.mark.parametrize(

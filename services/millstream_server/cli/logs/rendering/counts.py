@@ -18,7 +18,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     DIM,
     NAME_COLORS,
     PLAIN,
-    Span,
+    Fragment,
     clipped,
     color_of,
     padded,
@@ -57,7 +57,7 @@ def in_buckets(
         bucket = None if buckets is None or start_ms is None else buckets.number_of(start_ms)
         totals[bucket, values] += hits
     counts = [Count(*group, hits) for group, hits in totals.items()]
-    return sorted(counts, key=lambda one: (one.bucket or 0, -one.hits, one.values))
+    return sorted(counts, key=lambda count: (count.bucket or 0, -count.hits, count.values))
 
 
 def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -> dict[str, object]:
@@ -74,7 +74,7 @@ def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -
 
 def chart_by_value(
     counts: Sequence[Count], fields: Sequence[str], total: int, width: int
-) -> Iterator[list[Span]]:
+) -> Iterator[list[Fragment]]:
     """Yield a row with a bar for each count. ``total`` includes the counts that are not shown."""
     titles = [visible(name) for name in fields]
     labels = [[_label(value) for value in count.values] for count in counts]
@@ -85,14 +85,14 @@ def chart_by_value(
         widths[widths.index(max(widths))] -= max(widths) > _LABEL_WIDTH_MIN
     bar_width = min(_BAR_WIDTH_MAX, width - fixed - sum(widths))
     heading = [*map(padded, titles, widths), "count".rjust(count_width)]
-    yield [Span(_GAP.join(heading), BOLD)]
+    yield [Fragment(_GAP.join(heading), BOLD)]
     for count, texts in zip(counts, labels, strict=True):
         style = _style_of(count.values)
         share = f"{count.hits / total:.0%}" if count.hits * 100 >= total else "<1%"
         yield [
-            Span(_GAP.join(map(padded, texts, widths)), PLAIN if any(count.values) else DIM),
-            Span(f"{_GAP}{count.hits:>{count_width},}"),
-            Span(f"{_GAP}{share:>4}{_GAP}", DIM),
+            Fragment(_GAP.join(map(padded, texts, widths)), PLAIN if any(count.values) else DIM),
+            Fragment(f"{_GAP}{count.hits:>{count_width},}"),
+            Fragment(f"{_GAP}{share:>4}{_GAP}", DIM),
             *_bar([(count.hits, style)], counts[0].hits, bar_width),
         ]
     yield _total_row(sum(widths) + len(_GAP) * (len(fields) - 1), total, count_width)
@@ -109,14 +109,14 @@ class _Series(NamedTuple):
     def width(self) -> int:
         return max(width_of(self.title), len(f"{self.hits.total():,}"))
 
-    def cell(self, hits: int) -> Span:
+    def cell(self, hits: int) -> Fragment:
         text = padded(f"{hits:,}" if hits else "·", self.width, right=True)
-        return Span(_GAP + text, PLAIN if hits else DIM)
+        return Fragment(_GAP + text, PLAIN if hits else DIM)
 
 
 def chart_over_time(
     counts: Sequence[Count], buckets: Buckets, numbers: range, width: int
-) -> Iterator[list[Span]]:
+) -> Iterator[list[Fragment]]:
     """Yield a row for each bucket in ``numbers``. The most frequent values each get a column, and a
     part of the bar in their color."""
     total = _Series("count", CYAN, Counter())
@@ -127,33 +127,36 @@ def chart_over_time(
     first = local(buckets.start_of(numbers.start))
     title = f"time ({zone_name(first)})" if first else "time"
     label_width = max(map(len, [title, *labels.values()]))
-    room = width - label_width - total.width - 2 * len(_GAP)
-    series = _series(counts, room - max(_BAR_WIDTH_MIN, min(room // 3, _BAR_WIDTH_MAX)))
-    bar_width = min(_BAR_WIDTH_MAX, room - sum(one.width + len(_GAP) for one in series))
+    free_width = width - label_width - total.width - 2 * len(_GAP)
+    series = _series(counts, free_width - max(_BAR_WIDTH_MIN, min(free_width // 3, _BAR_WIDTH_MAX)))
+    bar_width = min(_BAR_WIDTH_MAX, free_width - sum(column.width + len(_GAP) for column in series))
     highest = max(total.hits.values())
     yield [
-        Span(f"{title:<{label_width}}{_GAP}{total.title:>{total.width}}", BOLD),
-        *(Span(_GAP + padded(one.title, one.width, right=True), one.style) for one in series),
+        Fragment(f"{title:<{label_width}}{_GAP}{total.title:>{total.width}}", BOLD),
+        *(
+            Fragment(_GAP + padded(column.title, column.width, right=True), column.style)
+            for column in series
+        ),
     ]
     for row in rows:
         if isinstance(row, range):
-            yield [Span(f"… {row.stop - row.start:,} empty buckets".rjust(label_width), DIM)]
+            yield [Fragment(f"… {row.stop - row.start:,} empty buckets".rjust(label_width), DIM)]
             continue
-        parts = [(one.hits[row], one.style) for one in series or [total]]
+        parts = [(column.hits[row], column.style) for column in series or [total]]
         yield [
-            Span(labels[row].rjust(label_width), PLAIN if total.hits[row] else DIM),
-            *(one.cell(one.hits[row]) for one in (total, *series)),
-            Span(_GAP),
+            Fragment(labels[row].rjust(label_width), PLAIN if total.hits[row] else DIM),
+            *(column.cell(column.hits[row]) for column in (total, *series)),
+            Fragment(_GAP),
             *_bar(parts, highest, bar_width),
         ]
     yield [
         *_total_row(label_width, total.hits.total(), total.width),
-        *(one.cell(one.hits.total()) for one in series),
+        *(column.cell(column.hits.total()) for column in series),
     ]
 
 
-def _total_row(label_width: int, total: int, count_width: int) -> list[Span]:
-    return [Span(f"{padded('total', label_width)}{_GAP}{total:>{count_width},}", BOLD)]
+def _total_row(label_width: int, total: int, count_width: int) -> list[Fragment]:
+    return [Fragment(f"{padded('total', label_width)}{_GAP}{total:>{count_width},}", BOLD)]
 
 
 def _rows(numbers: range, filled: Sequence[int]) -> Iterator[int | range]:
@@ -191,18 +194,18 @@ def _time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
     return labels
 
 
-def _series(counts: Sequence[Count], room: int) -> list[_Series]:
-    """Return a column for as many values as fit into ``room``, and one for all other values."""
+def _series(counts: Sequence[Count], free_width: int) -> list[_Series]:
+    """Return a column for as many values as fit into ``free_width``, and one for the rest."""
     by_values: dict[tuple[str, ...], Counter[int]] = {}
     for count in counts:
         if count.values:
             by_values.setdefault(count.values, Counter())[count.bucket or 0] = count.hits
     ranked = sorted(by_values, key=lambda values: (-by_values[values].total(), values))
-    title_width = max(_LABEL_WIDTH_MIN, min(room // 2, _SERIES_WIDTH_MAX))
+    title_width = max(_LABEL_WIDTH_MIN, min(free_width // 2, _SERIES_WIDTH_MAX))
     named: list[_Series] = []
     for values in ranked[:_SERIES_MAX]:
-        taken = {one.style for one in named}
-        style = next(one for one in (_style_of(values), *NAME_COLORS) if one not in taken)
+        taken = {column.style for column in named}
+        style = next(style for style in (_style_of(values), *NAME_COLORS) if style not in taken)
         title = clipped("/".join(map(_label, values)), title_width)
         named.append(_Series(title, style, by_values[values]))
     other = _Series("(other)", DIM, Counter())
@@ -210,7 +213,7 @@ def _series(counts: Sequence[Count], room: int) -> list[_Series]:
         other.hits.update(by_values[values])
     while True:
         series = [*named, other] if other.hits else named
-        if len(named) <= 1 or sum(one.width + len(_GAP) for one in series) <= room:
+        if len(named) <= 1 or sum(column.width + len(_GAP) for column in series) <= free_width:
             return series
         other.hits.update(named.pop().hits)
 
@@ -223,12 +226,12 @@ def _style_of(values: Sequence[str]) -> str:
     return level_style(values[0]) or color_of(values[0])
 
 
-def _bar(parts: Sequence[tuple[int, str]], highest: int, width: int) -> Iterator[Span]:
+def _bar(parts: Sequence[tuple[int, str]], highest: int, width: int) -> Iterator[Fragment]:
     """Yield a bar that consists of (hits, style) parts. Any hit makes the bar visible. Each of
     several parts gets at least one column, unless there are more parts than columns."""
     parts = [part for part in parts if part[0]]
     least = 8 if 1 < len(parts) <= width else 0
-    length = max(1, least * len(parts), round(8 * width * sum(one for one, _ in parts) / highest))
+    length = max(1, least * len(parts), round(8 * width * sum(hits for hits, _ in parts) / highest))
     hits = drawn = 0
     for index, (part_hits, style) in enumerate(parts if width > 0 else (), 1):
         hits += part_hits
@@ -238,5 +241,5 @@ def _bar(parts: Sequence[tuple[int, str]], highest: int, width: int) -> Iterator
         )
         # Only the end of the bar can fill a part of a column.
         end = _EIGHTHS[eighths % 8].strip() if index == len(parts) else ""
-        yield Span("█" * (eighths // 8 - drawn) + end, style)
+        yield Fragment("█" * (eighths // 8 - drawn) + end, style)
         drawn = eighths // 8

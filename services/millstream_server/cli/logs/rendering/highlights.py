@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from millstream_server.cli.logs.rendering.terminal_text import DIM, MATCH, Span
+from millstream_server.cli.logs.rendering.terminal_text import DIM, MATCH, Fragment
 from millstream_server.runtime.text.control_characters import visible
 
 # The number of characters that are kept on each side of a match in a shortened value.
@@ -21,8 +21,8 @@ class Highlights:
         lowered = {value.lower() for value in values}
         longest_first = sorted(set(matches), key=len, reverse=True)
         self._whole = {match.lower() for match in longest_first} & lowered
-        parts = [re.escape(one) for one in longest_first if one.lower() not in self._whole]
-        whole_words = [rf"(?<!\w){re.escape(one)}(?!\w)" for one in sorted(self._whole)]
+        parts = [re.escape(text) for text in longest_first if text.lower() not in self._whole]
+        whole_words = [rf"(?<!\w){re.escape(text)}(?!\w)" for text in sorted(self._whole)]
         self._in_values = _any_of(parts)
         self._in_message = _any_of(parts + whole_words)
 
@@ -30,9 +30,9 @@ class Highlights:
         """True if a part of the value is marked."""
         return next(self._ranges(value, self._in_values), None) is not None
 
-    def spans(
+    def fragments(
         self, value: str, style: str, length_max: int | None, *, is_message: bool = False
-    ) -> list[Span]:
+    ) -> list[Fragment]:
         """Return a value as safe text with its matches marked. Of a value that is longer than
         ``length_max``, only the beginning and the surroundings of the first match remain."""
         pattern = self._in_message if is_message else self._in_values
@@ -44,22 +44,29 @@ class Highlights:
                 kept.append((start - _SURROUNDING, end + _SURROUNDING))
             elif end > length_max:
                 kept = [(0, end + _SURROUNDING)]
-        spans = []
+        fragments = []
         shown = 0
         for start, end in (*kept, (len(value), len(value))):
             if start > shown:
-                spans.append(Span(f"…[+{start - shown:,}]", DIM))
-            spans += self._marked(value[start:end], style, pattern)
+                fragments.append(Fragment(f"…[+{start - shown:,}]", DIM))
+            fragments += self._marked(value[start:end], style, pattern)
             shown = end
-        return spans
+        return fragments
 
-    def _marked(self, text: str, style: str, pattern: re.Pattern[str] | None) -> list[Span]:
-        spans = []
+    def _marked(self, text: str, style: str, pattern: re.Pattern[str] | None) -> list[Fragment]:
+        fragments = []
         at = 0
         for start, end in self._ranges(text, pattern):
-            spans += [Span(visible(text[at:start]), style), Span(visible(text[start:end]), MATCH)]
+            fragments += [
+                Fragment(visible(text[at:start]), style),
+                Fragment(visible(text[start:end]), MATCH),
+            ]
             at = end
-        return [span for span in (*spans, Span(visible(text[at:]), style)) if span.text]
+        return [
+            fragment
+            for fragment in (*fragments, Fragment(visible(text[at:]), style))
+            if fragment.text
+        ]
 
     def _ranges(self, text: str, pattern: re.Pattern[str] | None) -> Iterator[tuple[int, int]]:
         if text.lower() in self._whole:

@@ -13,7 +13,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     DIM,
     PLAIN,
     UNDERLINE,
-    Span,
+    Fragment,
     clipped,
     color_of,
     total_width,
@@ -28,7 +28,7 @@ from millstream_server.runtime.text.time_formats import format_timestamp
 if TYPE_CHECKING:
     from millstream import CoreFields, SearchHit
 
-Row = list[Span]
+Row = list[Fragment]
 
 _LEVEL_WIDTH_MIN = 5
 _LEVEL_WIDTH_MAX = 8
@@ -86,10 +86,12 @@ class LineLayout:
         for group in groups:
             first = group[0][0]
             yield from self._heading_rows(first.timestamp_ms, width)
-            yield [Span(f"-- {visible(first.topic)}:{first.partition}", DIM)]
+            yield [Fragment(f"-- {visible(first.topic)}:{first.partition}", DIM)]
             for _, is_hit in group:
-                for row in self._rows(next(entries), [Span("> " if is_hit else "  ", BOLD)], width):
-                    yield row if is_hit else [Span(span.text, DIM) for span in row]
+                for row in self._rows(
+                    next(entries), [Fragment("> " if is_hit else "  ", BOLD)], width
+                ):
+                    yield row if is_hit else [Fragment(fragment.text, DIM) for fragment in row]
 
     def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_Entry]:
         entries = []
@@ -109,7 +111,7 @@ class LineLayout:
         heading = f"{moment:%a %Y-%m-%d} {zone_name(moment)}" if moment else "invalid time"
         if heading != self._heading:
             self._heading = heading
-            yield [Span(f"── {heading} ".ljust(min(width, _MESSAGE_WIDTH_MIN), "─"), DIM)]
+            yield [Fragment(f"── {heading} ".ljust(min(width, _MESSAGE_WIDTH_MIN), "─"), DIM)]
 
     def _rows(self, entry: _Entry, marker: Row, width: int) -> Iterator[Row]:
         yield from self._heading_rows(entry.record.timestamp_ms, width)
@@ -117,7 +119,7 @@ class LineLayout:
         clock = f"{moment:%H:%M:%S.%f}"[:-3] if moment else str(entry.record.timestamp_ms)
         shows_service = entry.service == entry.core.service or not entry.core.service
         body = _Body(entry.record, entry.core, wide=self._wide, shows_service=shows_service)
-        columns = [*marker, Span(f"{clock} ", DIM)]
+        columns = [*marker, Fragment(f"{clock} ", DIM)]
         if self._level_width:
             style = level_style(entry.core.level or "")
             style = f"{BOLD};{style}" if style else BOLD
@@ -135,27 +137,27 @@ class LineLayout:
             indent,
             width,
         )
-        room = width - total_width(rows[-1])
+        free_width = width - total_width(rows[-1])
         for detail in body.details:
-            if (room := room - total_width(detail)) < 0:
+            if (free_width := free_width - total_width(detail)) < 0:
                 break
             rows[-1] += detail
         yield from rows
-        margin = Span(" " * (total_width(marker) + _NARROW_INDENT - 2) + "│ ", DIM)
+        margin = Fragment(" " * (total_width(marker) + _NARROW_INDENT - 2) + "│ ", DIM)
         for line in body.blocks:
             rows = wrapped([], [line], _NARROW_INDENT, width - total_width([margin]))
             yield from ([margin, *row] for row in rows)
 
 
-def _pieces(message: Row, room: int) -> Iterable[Row]:
+def _pieces(message: Row, free_width: int) -> Iterable[Row]:
     """Split a message into words, unless it fits into the rest of its first row."""
-    return [message] if total_width(message) <= room else words(message)
+    return [message] if total_width(message) <= free_width else words(message)
 
 
 def _column(text: str, width: int, style: str, is_match: bool) -> Row:
     """A match in a column is only underlined, because it is usually the same in every row."""
     padding = " " * (width + 1 - width_of(text))
-    return [Span(text, f"{UNDERLINE};{style}" if is_match else style), Span(padding)]
+    return [Fragment(text, f"{UNDERLINE};{style}" if is_match else style), Fragment(padding)]
 
 
 class _Body:
@@ -215,7 +217,7 @@ class _Body:
             self._field(name, value) for name, value in hidden if wide or self.highlights.has(value)
         ]
         if first := self.fields or self.details:
-            first[0][0] = Span("  " if self.message else "", DIM)
+            first[0][0] = Fragment("  " if self.message else "", DIM)
         if core.exception:
             self._add_block(_lines(core.exception))
 
@@ -224,17 +226,17 @@ class _Body:
 
     def _add_message(self, record: "SearchHit", text: str) -> None:
         if not record.value:
-            self.message = [Span("(null)" if record.value is None else "(empty)", DIM)]
+            self.message = [Fragment("(null)" if record.value is None else "(empty)", DIM)]
         elif _is_binary(record.value):
             limit = self._limit(_BINARY_LENGTH_MAX)
             self.message = [
-                Span(f"(binary, {len(record.value):,} bytes) ", DIM),
-                *self.highlights.spans(_decoded(record.value), PLAIN, limit, is_message=True),
+                Fragment(f"(binary, {len(record.value):,} bytes) ", DIM),
+                *self.highlights.fragments(_decoded(record.value), PLAIN, limit, is_message=True),
             ]
         else:
             first, *rest = _lines(text)
             limit = self._limit(_MESSAGE_LENGTH_MAX)
-            self.message = self.highlights.spans(first, PLAIN, limit, is_message=True)
+            self.message = self.highlights.fragments(first, PLAIN, limit, is_message=True)
             self._add_block(rest)
 
     def _add_own_fields(self, fields: Sequence[tuple[str, str]]) -> None:
@@ -243,12 +245,12 @@ class _Body:
             if not self._wide and index >= _FIELDS_MAX and not self.highlights.has(value):
                 omitted += 1
             elif len(lines := _lines(value)) > 1:
-                self.blocks.append([Span(f"{clipped(visible(name), _VALUE_LENGTH_MAX)}:", DIM)])
+                self.blocks.append([Fragment(f"{clipped(visible(name), _VALUE_LENGTH_MAX)}:", DIM)])
                 self._add_block(lines)
             else:
                 self.fields.append(self._field(name, value))
         if omitted:
-            self.fields.append([Span(" ", DIM), Span(f"…[+{omitted:,} fields]", DIM)])
+            self.fields.append([Fragment(" ", DIM), Fragment(f"…[+{omitted:,} fields]", DIM)])
 
     def _field(self, name: str, value: str) -> Row:
         """Return ``name=value``, after the space that separates it from the text before it."""
@@ -257,10 +259,10 @@ class _Body:
             quote = "'" if '"' in value else '"'
         label = visible(name) if self._wide else clipped(visible(name), _VALUE_LENGTH_MAX)
         return [
-            Span(" ", DIM),
-            Span(f"{label}={quote}", DIM),
-            *self.highlights.spans(value, DIM, self._limit(_VALUE_LENGTH_MAX)),
-            Span(quote, DIM),
+            Fragment(" ", DIM),
+            Fragment(f"{label}={quote}", DIM),
+            *self.highlights.fragments(value, DIM, self._limit(_VALUE_LENGTH_MAX)),
+            Fragment(quote, DIM),
         ]
 
     def _add_block(self, lines: Sequence[str]) -> None:
@@ -275,10 +277,10 @@ class _Body:
                     continue
                 matches_left -= 1
             if omitted:
-                self.blocks.append([Span(f"…[+{omitted:,} lines]", DIM)])
+                self.blocks.append([Fragment(f"…[+{omitted:,} lines]", DIM)])
                 omitted = 0
             limit = self._limit(_MESSAGE_LENGTH_MAX)
-            self.blocks.append(self.highlights.spans(line.expandtabs(4), PLAIN, limit))
+            self.blocks.append(self.highlights.fragments(line.expandtabs(4), PLAIN, limit))
 
 
 def _flattened(

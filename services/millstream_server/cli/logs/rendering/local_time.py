@@ -73,4 +73,6 @@ class Buckets:
         # The clock may change near the start, so try the offsets before and after it.
         clock_ms = _MONDAY_MS + number * self.interval_ms
         starts = [clock_ms - _offset_ms(clock_ms + days * DAY_MS) for days in (-1, 1)]
-        return min((one for one in starts if self.number_of(one) >= number), default=starts[0])
+        return min(
+            (start for start in starts if self.number_of(start) >= number), default=starts[0]
+        )

@@ -9,7 +9,7 @@ from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.cli.logs.rendering.terminal_text import (
     CYAN,
     DIM,
-    Span,
+    Fragment,
     clipped,
     width_of,
 )
@@ -22,7 +22,7 @@ _BAR_WIDTH_MAX = 30
 _COLUMN = re.compile(r"column \d+: ")
 
 
-def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Span]:
+def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Fragment]:
     """Return a progress bar that is narrower than ``width``, so that it can be redrawn in place."""
     total = progress.bytes_searched + progress.bytes_remaining
     share = progress.bytes_searched / total if total else 0.0
@@ -33,9 +33,9 @@ def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Span
     bar_width = min(_BAR_WIDTH_MAX, width // 4)
     filled = int(share * bar_width)
     return [
-        Span("━" * filled, CYAN),
-        Span("─" * (bar_width - filled), DIM),
-        Span(clipped(f" {'  '.join(parts)}", max(1, width - bar_width - 1))),
+        Fragment("━" * filled, CYAN),
+        Fragment("─" * (bar_width - filled), DIM),
+        Fragment(clipped(f" {'  '.join(parts)}", max(1, width - bar_width - 1))),
     ]
 
 
@@ -62,9 +62,9 @@ def syntax_error(message: str, query: str, position: int, width: int) -> str:
     """Return the error, the query, and a caret under the position. Of a query that is wider than
     ``width``, the part around the position is shown."""
     before, after = visible(query[:position]), visible(query[position:])
-    room = max(10, width - 3)
-    if width_of(before + after) > room:
-        before = clipped(before[::-1], max(room // 2, room - width_of(after)))[::-1]
-        after = clipped(after, room - width_of(before))
+    free_width = max(10, width - 3)
+    if width_of(before + after) > free_width:
+        before = clipped(before[::-1], max(free_width // 2, free_width - width_of(after)))[::-1]
+        after = clipped(after, free_width - width_of(before))
     problem = visible(_COLUMN.sub("", message, count=1))
     return f"{problem}\n  {before}{after}\n  {' ' * width_of(before)}^"

@@ -22,7 +22,7 @@ NAME_COLORS = tuple(f"38;5;{n}" for n in (170, 33, 105, 37, 137, 173, 135, 74, 7
 _WORD = re.compile(r"[^ ]+| +")
 
 
-class Span(NamedTuple):
+class Fragment(NamedTuple):
     """Text that is safe to print, and its style."""
 
     text: str
@@ -38,9 +38,9 @@ def width_of(text: str) -> int:
     return cell_len(text)
 
 
-def total_width(spans: Iterable[Span]) -> int:
-    """Return the number of terminal columns that the spans occupy."""
-    return width_of("".join([span.text for span in spans]))
+def total_width(fragments: Iterable[Fragment]) -> int:
+    """Return the number of terminal columns that the fragments occupy."""
+    return width_of("".join([fragment.text for fragment in fragments]))
 
 
 def clipped(text: str, width: int) -> str:
@@ -65,34 +65,34 @@ def color_of(name: str) -> str:
     return NAME_COLORS[zlib.crc32(name.encode("utf-8", "replace")) % len(NAME_COLORS)]
 
 
-def painted(spans: Iterable[Span], color: bool) -> str:
-    """Join spans into one line, with escape sequences for their styles if ``color`` is set."""
-    runs: list[Span] = []
-    for span in spans:
-        if runs and runs[-1].style == span.style:
-            runs[-1] = Span(runs[-1].text + span.text, span.style)
-        elif span.text:
-            runs.append(span)
+def painted(fragments: Iterable[Fragment], color: bool) -> str:
+    """Join fragments into a line, with escape sequences for their styles if ``color`` is set."""
+    runs: list[Fragment] = []
+    for fragment in fragments:
+        if runs and runs[-1].style == fragment.style:
+            runs[-1] = Fragment(runs[-1].text + fragment.text, fragment.style)
+        elif fragment.text:
+            runs.append(fragment)
     texts = (f"\x1b[{style}m{text}\x1b[0m" if color and style else text for text, style in runs)
     return "".join(texts).rstrip(" ")
 
 
-def words(spans: Iterable[Span]) -> Iterator[list[Span]]:
-    """Split spans into words. Each word begins with the spaces that precede it."""
-    word: list[Span] = []
-    for text, style in spans:
+def words(fragments: Iterable[Fragment]) -> Iterator[list[Fragment]]:
+    """Split fragments into words. Each word begins with the spaces that precede it."""
+    word: list[Fragment] = []
+    for text, style in fragments:
         for piece in _WORD.findall(text):
             if piece[0] == " " and word and word[-1].text[0] != " ":
                 yield word
                 word = []
-            word.append(Span(piece, style))
+            word.append(Fragment(piece, style))
     if word:
         yield word
 
 
 def wrapped(
-    first: Sequence[Span], pieces: Iterable[Sequence[Span]], indent: int, width: int
-) -> list[list[Span]]:
+    first: Sequence[Fragment], pieces: Iterable[Sequence[Fragment]], indent: int, width: int
+) -> list[list[Fragment]]:
     """Append pieces to ``first``, and continue on indented rows where they exceed ``width``.
 
     A piece that is wider than a row is split at its spaces. A word is never split, so that it can
@@ -103,7 +103,7 @@ def wrapped(
     for piece in pieces:
         for part in [piece] if total_width(piece) <= width - indent else words(piece):
             if used + total_width(part) > width and used > indent:
-                rows.append([Span(" " * indent)])
+                rows.append([Fragment(" " * indent)])
                 used, part = indent, part if part[0].text.strip() else part[1:]
             rows[-1] += part
             used += total_width(part)

@@ -33,7 +33,7 @@ def test_rule_10_a_definite_refusal_withdraws() -> None:
 
 def test_rule_10_a_proposal_in_doubt_stands_whatever_becomes_of_later_ones() -> None:
     found = in_sync(1, 2)
-    found.doubt(found.propose((1, 2, 3)))
+    found.mark_in_doubt(found.propose((1, 2, 3)))
     # The first one may be what made the second one fail.
     found.withdraw(found.propose((1, 2)))
     assert found.maximal == {1, 2, 3}
@@ -48,7 +48,7 @@ def test_an_answer_to_a_proposal_that_the_image_passed_changes_nothing() -> None
     found.committed_change((1,), 6, 2)
     found.propose((1, 3))
     found.withdraw(epoch)
-    found.doubt(epoch)
+    found.mark_in_doubt(epoch)
     assert found.maximal == {1, 3}
     assert not found.in_doubt
 

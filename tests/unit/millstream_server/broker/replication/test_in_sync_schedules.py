@@ -119,9 +119,9 @@ class Schedule(RuleBasedStateMachine):
         in_sync = self.partition.in_sync
         if self.asked.accepted is None:
             self.late.append(self.asked)
-            in_sync.doubt(self.asked.partition_epoch)
+            in_sync.mark_in_doubt(self.asked.partition_epoch)
         elif lost:
-            in_sync.doubt(self.asked.partition_epoch)
+            in_sync.mark_in_doubt(self.asked.partition_epoch)
         elif not self.asked.accepted:
             in_sync.withdraw(self.asked.partition_epoch)
         self.asked = None

@@ -167,6 +167,6 @@ def test_no_batch_overtakes_one_that_is_refused_late(
 
 
 def test_a_full_broker_slows_producers_down_and_keeps_their_order(client, topic, monkeypatch):
-    monkeypatch.setattr(ByteBudget, "has_room", lambda budget, _: not budget.used)
+    monkeypatch.setattr(ByteBudget, "has_capacity", lambda budget, _: not budget.used)
     found = at_once(client, [topic.produce(ONE)] * 10)
     assert [one.base_offset for one in found] == list(range(10))
