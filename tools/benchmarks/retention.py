@@ -20,6 +20,8 @@ _VALUE = b"x" * 10_000
 _MB = 1_000_000
 _KEPT_MB = 64
 _PARTITIONS = 3
+# A smaller topic has too little to free beyond the segments that retention keeps.
+_MEGABYTES_MIN = 1000
 _POLL_S = 0.1
 _GIVE_UP_S = 120
 
@@ -103,6 +105,8 @@ def backlog(node: EmbeddedNode, admin: Admin, megabytes: int) -> dict[str, float
 
 def main() -> int:
     seconds, megabytes = integer("SECONDS", 20), integer("MEGABYTES", 4000)
+    if megabytes < _MEGABYTES_MIN:
+        sys.exit(f"MEGABYTES must be at least {_MEGABYTES_MIN}")
     with tempfile.TemporaryDirectory(prefix="millstream-retention-") as folder:
         node = EmbeddedNode(Path(folder))
         node.start()

@@ -21,6 +21,7 @@ import grpc
 from millstream import Admin, NewTopic
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
+from tests.waiting import wait_until
 from tools.benchmarks.failover import GROUPS, Failover, spread
 from tools.figures import integer, print_result, progress
 
@@ -48,7 +49,7 @@ class Takeover(Failover):
             self.figures.clear()
             for _ in range(_ROUNDS):
                 await self.kill_coordinator()
-                await self.until(self.all_ready)
+                await asyncio.to_thread(wait_until, self.all_ready)
             results[str(level)] = {
                 "commits_per_s": round(added / took_s),
                 **{name: spread(values) for name, values in self.figures.items()},

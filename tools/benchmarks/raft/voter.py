@@ -17,10 +17,12 @@ from typing import Any
 
 from prometheus_client import CollectorRegistry
 
+from millstream.transport import Channel
 from millstream_metadata.decisions.nodes import fence
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_raft.consensus import StateMachine
+from millstream_raft.network.transport import CHANNEL_OPTIONS
 from millstream_raft.node.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.node.raft_driver import Event, Outcome, RaftDriver
 from millstream_raft.storage.directory import format_node, is_formatted
@@ -132,6 +134,7 @@ class Voter:
                 folder,
                 self.machine,
                 cluster_id=CLUSTER_ID,
+                channel_factory=lambda _, address: Channel(address, CHANNEL_OPTIONS),
                 files=files,
                 clock=SystemClock(),
                 random=random.Random(),
