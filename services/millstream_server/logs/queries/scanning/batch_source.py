@@ -1,7 +1,7 @@
 """Reads the records of a scan from framed batches, as a segment stores them. No I/O."""
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import repeat
 
@@ -22,12 +22,13 @@ class BatchSource:
     """A ``RecordSource`` whose blocks are batches. It hides markers and aborted batches."""
 
     def __init__(
-        self, data: bytes, *, log_append_time: bool = False, aborted: Iterable[Aborted] = ()
+        self, data: bytes, *, log_append_time: bool = False, aborted: Sequence[Aborted] = ()
     ) -> None:
         """``log_append_time`` is the topic's original timestamp type. Raises CorruptBatchError."""
         self._frames = Frames(data)
+        self._compressed = set(self._frames.compressed)
         self._log_append_time = log_append_time
-        self._aborted = AbortedBatches(aborted)
+        self._aborted = AbortedBatches(aborted) if aborted else None
         self.block_count = len(self._frames.ends)
         # The index and the records of the batch that was decoded last.
         self._current: tuple[int, BatchRecords] | None = None
@@ -44,9 +45,10 @@ class BatchSource:
 
     def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
         """Yield the batches that are compressed, or in which needles occur."""
-        for index, positions in self._batches(selection):
-            header = self._frames.header(index)
-            yield index, partial(self._decode, index, header, positions, selection)
+        header, decode = self._frames.header, self._decode
+        for group in self._frames.groups(_GROUP_BYTES)[:: -1 if selection.backwards else 1]:
+            for index, positions in self._batches(group, selection):
+                yield index, partial(decode, index, header(index), positions, selection)
 
     def bound_ms(
         self, indexes: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
@@ -62,7 +64,8 @@ class BatchSource:
                 return None
             if not self._has_lines(header):
                 continue
-            newest_ms, by_append = self._newest(header)
+            by_append = has_append_time(header, self._log_append_time)
+            newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
             if by_append or (backwards and not records):
                 times_ms.append(newest_ms)
                 continue
@@ -76,29 +79,29 @@ class BatchSource:
                 return None
         return first(times_ms, default=None)
 
-    def _batches(self, selection: Selection) -> Iterator[tuple[int, list[int] | None]]:
-        """Yield the batches that may have hits. For an uncompressed batch, also yield the positions
-        of needles in the chunk, unless any of its records may match."""
-        frames, direction = self._frames, -1 if selection.backwards else 1
-        compressed = set(frames.compressed)
-        for group in frames.groups(_GROUP_BYTES)[::direction]:
-            start, end = frames.starts[group[0]], frames.ends[group[-1]]
-            positions = None
-            if not compressed.issuperset(group):
-                positions = selection.prefilter.positions_in(frames.view[start:end])
-            if positions is None:
-                yield from zip(group[::direction], repeat(None))
-                continue
-            found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
-            for position in positions:
-                index = bisect_right(frames.ends, start + position)
-                found.setdefault(index, []).append(start + position)
-            yield from sorted(found.items(), reverse=selection.backwards)
+    def _batches(
+        self, group: range, selection: Selection
+    ) -> Iterable[tuple[int, list[int] | None]]:
+        """Return the batches of a group that may have hits. For an uncompressed batch, also return
+        the positions of needles in the chunk, unless any of its records may match."""
+        frames, compressed = self._frames, self._compressed
+        start, end = frames.starts[group[0]], frames.ends[group[-1]]
+        positions = None
+        if not compressed.issuperset(group):
+            positions = selection.prefilter.positions_in(frames.view[start:end])
+        if positions is None:
+            return zip(reversed(group) if selection.backwards else group, repeat(None))
+        found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
+        for position in positions:
+            index = bisect_right(frames.ends, start + position)
+            found.setdefault(index, []).append(start + position)
+        return sorted(found.items(), reverse=selection.backwards)
 
     def _decode(
         self, index: int, header: BatchHeader, positions: list[int] | None, selection: Selection
     ) -> Block | None:
-        newest_ms, by_append = self._newest(header)
+        by_append = has_append_time(header, self._log_append_time)
+        newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
         if newest_ms < selection.since_ms or not self._has_lines(header):
             return None
         frames = self._frames
@@ -127,9 +130,4 @@ class BatchSource:
     def _has_lines(self, header: BatchHeader) -> bool:
         if header.is_control or not header.record_count:
             return False
-        return self._aborted.transaction_of(header) is None
-
-    def _newest(self, header: BatchHeader) -> tuple[int, bool]:
-        """Return the largest timestamp of a batch, and whether that is its append time."""
-        by_append = has_append_time(header, self._log_append_time)
-        return header.append_timestamp_ms if by_append else header.max_timestamp_ms, by_append
+        return self._aborted is None or self._aborted.transaction_of(header) is None
