@@ -145,7 +145,6 @@ class Compaction:
         self._end_offset = plan.checkpoint.end_offset
         self._has_tombstones = False
         self._removed_records = 0
-        self._written_bytes = 0
         # The number of transactional batches replaced, and the offset after the last such marker.
         self._settled_batches = 0
         self._markers_end = 0
