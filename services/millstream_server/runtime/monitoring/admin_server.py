@@ -6,6 +6,7 @@ formatting of metrics runs on another thread.
 
 import asyncio
 import gzip
+import re
 import socket
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
@@ -31,6 +32,7 @@ _REQUEST_TIMEOUT_S = 5.0
 _CONNECTIONS_MAX = 64
 # Metrics of thousands of partitions are megabytes of similar lines, which compress well.
 _COMPRESS_FROM_BYTES = 64 * 1024
+_MINOR_VERSION = re.compile(rb"(?:GET|HEAD) \S+ HTTP/1\.(1)")
 _UNKNOWN_PATH = "try /metrics, /healthz, /startupz or /readyz"
 _WRONG_PORT = (
     "this is the admin port, which only serves GET requests for metrics and probes: "
@@ -71,6 +73,13 @@ class _Connection(Http1Connection):
         self._connections.add(self)
         if len(self._connections) > _CONNECTIONS_MAX:
             self.close()
+
+    def buffer_updated(self, nbytes: int) -> None:
+        """Parse the request as HTTP/1.0. Hand-written probes often omit the Host header, which h11
+        requires in HTTP/1.1, and a connection serves only one request anyway."""
+        if version := _MINOR_VERSION.match(self._buffer[:nbytes]):
+            self._buffer[version.start(1)] = ord("0")
+        super().buffer_updated(nbytes)
 
     def eof_received(self) -> bool:
         """Stay open for a pending response, because netcat closes its side after the request."""

@@ -43,6 +43,14 @@ async def test_metrics_and_probes() -> None:
     await admin.stop()
 
 
+async def test_a_probe_needs_no_host_header() -> None:
+    admin = AdminServer(CollectorRegistry(), lambda: True)
+    port = await admin.start("127.0.0.1", 0)
+    for request in (b"GET /readyz HTTP/1.1\r\n\r\n", b"HEAD /healthz HTTP/1.1\n\n"):
+        assert (await ask(port, request)).startswith(b"HTTP/1.1 200")
+    await admin.stop()
+
+
 async def test_long_responses_are_compressed_for_clients_that_accept_gzip() -> None:
     registry = CollectorRegistry()
     counter = Counter("millstream_test", "Counts.", ("partition",), registry=registry)
