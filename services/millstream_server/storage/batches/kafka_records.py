@@ -45,7 +45,6 @@ _Headers = tuple[tuple[str, bytes | None], ...]
 Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
 
 
-# Not a msgspec.Struct, because search workers import this module and must start quickly.
 class Record(NamedTuple):
     """One record, with its timestamp and offset relative to its batch."""
 

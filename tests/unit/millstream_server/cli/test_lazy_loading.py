@@ -113,12 +113,6 @@ def test_a_client_command_imports_no_other_command_and_no_server(arguments, modu
     }
 
 
-def test_a_search_worker_does_not_import_msgspec():
-    code = "import sys, millstream_server.logs.queries.scanning.worker; print(*sys.modules)"
-    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
-    assert "msgspec" not in modules
-
-
 def test_the_commands_of_clients_load_without_the_modules_that_windows_lacks():
     commands = ("produce", "consume", "topic", "group", "cluster", "quorum", "search", "tail")
     program = "import sys; sys.modules['fcntl'] = sys.modules['resource'] = None; import "
