@@ -2,7 +2,7 @@
 
 Variables:
 
-- ONLY: the parts to run, ``overhead``, ``isolation`` or ``strangers``.
+- ONLY: the parts to run, ``overhead``, ``isolation`` or ``unauthenticated``.
 - RECORDS and REPEAT: the size and the number of the runs of ``overhead``, as in
   ``make bench NAME=throughput``.
 - SECONDS: the duration of each run of ``isolation``.
@@ -11,13 +11,13 @@ Variables:
 import os
 import sys
 
-from tools.benchmarks.security import isolation, overhead, strangers
+from tools.benchmarks.security import isolation, overhead, unauthenticated
 from tools.figures import integer, print_result
 
 _PARTS = {
     "overhead": lambda: overhead.measure(integer("RECORDS", 300_000), integer("REPEAT", 5)),
     "isolation": lambda: isolation.measure(integer("SECONDS", 10)),
-    "strangers": strangers.measure,
+    "unauthenticated": unauthenticated.measure,
 }
 
 

@@ -119,8 +119,8 @@ SEEDS = {
     "kafka_requests": fuzzed_kafka.good_requests(),
     "kafka_records": fuzzed_kafka.good_records(),
     "logins": fuzzed_logins.SEED,
-    "http2_stranger": fuzzed_ports.good_http2(),
-    "http1_stranger": fuzzed_ports.good_http1(),
+    "http2_unauthenticated": fuzzed_ports.good_http2(),
+    "http1_unauthenticated": fuzzed_ports.good_http1(),
     "encodings": fuzzed_ports.good_encodings(),
     "admin_port": b"GET /metrics?a HTTP/1.1\r\nHost: a\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
 }

@@ -210,8 +210,8 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "kafka_requests": fuzzed_kafka.check_requests,
     "kafka_records": fuzzed_kafka.check_records,
     "logins": fuzzed_logins.check_logins,
-    "http2_stranger": fuzzed_ports.check_grpc_port,
-    "http1_stranger": fuzzed_ports.check_grpc_port,
+    "http2_unauthenticated": fuzzed_ports.check_grpc_port,
+    "http1_unauthenticated": fuzzed_ports.check_grpc_port,
     "encodings": fuzzed_ports.check_encodings,
     "admin_port": fuzzed_ports.check_admin_port,
 }

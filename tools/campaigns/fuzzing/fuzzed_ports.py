@@ -30,7 +30,14 @@ from millstream_server.runtime.rpc.screening import screen
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.front import WebFront
-from tests.security.stranger_traffic import CONNECT_STREAM, GREETING, GRPC, WATCH, headers, http1
+from tests.security.unauthenticated_traffic import (
+    CONNECT_STREAM,
+    GREETING,
+    GRPC,
+    WATCH,
+    headers,
+    http1,
+)
 from tools.campaigns.fuzzing.wire import Wire, run
 
 # The client pauses here, so that the server can respond.

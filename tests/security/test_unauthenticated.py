@@ -26,7 +26,7 @@ from tests.fakes.raw_http2 import RawClient
 from tests.fakes.traced_memory import start_tracing
 from tests.programs import installed
 from tests.security.secured import TIMEOUT_S, acl, secured_cluster
-from tests.security.stranger_traffic import GRPC, PUBLISH, grpc_traffic, headers
+from tests.security.unauthenticated_traffic import GRPC, PUBLISH, grpc_traffic, headers
 
 KIB_MAX = 256
 TRAFFIC = grpc_traffic()
@@ -40,7 +40,7 @@ CHANNELS = {"grpcio": grpc.aio.insecure_channel, "own": Channel}
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
     config = {"cors.allowed.origins": "https://app.example", "console.enable": True}
-    with secured_cluster(tmp_path_factory.mktemp("strangers"), config=config) as running:
+    with secured_cluster(tmp_path_factory.mktemp("unauthenticated"), config=config) as running:
         running.create_topic("logs")
         running.add_acls(acl("app", "WRITE", "topic:logs"))
         yield running

@@ -17,7 +17,7 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import cpu_seconds
 from tests.fakes.certificate_authority import Authority
 from tests.security.secured import secure_settings
-from tests.security.stranger_traffic import endless_client_hello, grpc_traffic, kafka_traffic
+from tests.security.unauthenticated_traffic import endless_client_hello, grpc_traffic, kafka_traffic
 from tools.figures import progress
 
 _CONNECTIONS = 100
