@@ -8,7 +8,7 @@ import pytest
 from tools.campaigns.simulation.mutants import Mutant, all_mutants, apply, copy_packages, simulate
 
 MUTANTS = all_mutants()
-# The invariants of metadata, replication, producers and recovery (docs/invariants.md).
+# The invariants of metadata, replication, producers and recovery (docs/design/invariants.md).
 RULES = {*(str(number) for number in range(1, 23)), "34"}
 # The mutants that every test run checks. If a change to the simulator alters the schedules, ``make
 # mutants ONLY=<name>`` prints a new seed.

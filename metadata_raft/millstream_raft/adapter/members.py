@@ -1,6 +1,6 @@
 """Tells PySyncObj which nodes vote and which only receive the log.
 
-The library's own membership changes stay switched off; docs/raft.md lists their faults. It counts
+The library's own membership changes stay switched off; docs/design/raft.md explains why. It counts
 its "other nodes" and itself for every majority, and sends the log to its "read-only nodes" too.
 """
 

@@ -1,4 +1,4 @@
-"""The faults of PySyncObj 0.3.17's own membership changes, which docs/raft.md lists. They are the
+"""The faults of PySyncObj 0.3.17's own membership changes (docs/design/raft.md). They are the
 reason why Millstream leaves these changes switched off."""
 
 import pickle

@@ -1,7 +1,7 @@
 """Checks the state of all nodes against invariants that must hold at every moment.
 
-These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20 and 22 in docs/invariants.md. The checks do not
-rely on production code to report its own violations.
+These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20 and 22 in docs/design/invariants.md.
+The checks do not rely on production code to report its own violations.
 """
 
 from collections.abc import Iterator

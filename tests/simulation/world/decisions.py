@@ -1,4 +1,4 @@
-"""Checks every committed metadata change against invariants 1 to 7 (docs/invariants.md).
+"""Checks every committed metadata change against invariants 1 to 7 (docs/design/invariants.md).
 
 The checks use the images before and after the change. They know the metadata commands, but not how
 production code decides to issue them.

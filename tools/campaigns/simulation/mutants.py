@@ -58,7 +58,7 @@ class Mutant:
     path: Path
     # A description of the bug.
     bug: str
-    # The invariants that it violates (docs/invariants.md).
+    # The invariants that it violates (docs/design/invariants.md).
     rules: str
     # The seed of the schedule that catches it.
     seed: int

@@ -1,4 +1,4 @@
-"""Builds a fetch response from the bytes of a log file without parsing them (docs/storage.md).
+"""Builds a fetch response from segment bytes without parsing them (docs/design/storage.md).
 
 A run of framed batches is the tail of a serialised ``FetchedPartition``, so an entry is the
 header's bytes followed by the file's::

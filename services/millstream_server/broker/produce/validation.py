@@ -1,4 +1,4 @@
-"""Validates a batch before it is appended to a log (docs/storage.md; invariant 31, checksums).
+"""Validates a batch before it is appended (docs/design/storage.md; invariant 31, checksums).
 
 A batch that cannot be decoded would block every consumer of the partition. The broker therefore
 checks the header's canonical form, the checksum, the attributes, the counts, the columns and the

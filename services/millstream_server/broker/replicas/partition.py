@@ -53,7 +53,7 @@ class IllegalTransitionError(RuntimeError):
 
 
 class Partition:
-    """The state of one replica. docs/invariants.md defines its offsets and epochs."""
+    """The state of one replica. docs/design/invariants.md defines its offsets and epochs."""
 
     def __init__(self, topic_id: bytes, topic: str, number: int, node_id: int) -> None:
         self.topic_id = topic_id

@@ -1,4 +1,4 @@
-"""Builds a `ReplicateResponse` from segment bytes without parsing them (docs/storage.md)::
+"""Builds a `ReplicateResponse` from segment bytes without parsing them (docs/design/storage.md)::
 
 ReplicateResponse   entry…
 entry               0x12  varint length  header  [0x7a  varint length  frames]
