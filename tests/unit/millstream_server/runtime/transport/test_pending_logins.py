@@ -18,7 +18,7 @@ from millstream_server.runtime.transport.server import Server
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.raw_http2 import RawClient
-from tests.security.stranger_traffic import GREETING, headers
+from tests.security.unauthenticated_traffic import GREETING, headers
 from tests.waiting import until
 
 LOGIN = (("authorization", "valid"),)

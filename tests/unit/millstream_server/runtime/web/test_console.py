@@ -36,7 +36,7 @@ from millstream_server.runtime.web.front import WebFront
 from millstream_server.runtime.web.static_files import accepts_gzip
 from tests.fakes.raw_http2 import RawClient
 from tests.fakes.traced_memory import start_tracing
-from tests.security.stranger_traffic import GREETING, headers
+from tests.security.unauthenticated_traffic import GREETING, headers
 from tests.unit.millstream_server.runtime.web.test_front import both_versions, response
 from tests.waiting import until
 
