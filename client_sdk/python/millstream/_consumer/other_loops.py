@@ -5,7 +5,7 @@ This module does no I/O.
 
 import gc
 from collections.abc import Iterable, Iterator
-from itertools import chain, compress, tee
+from itertools import chain, compress
 from typing import Any
 
 from millstream._client.transaction_input import Activity
@@ -14,6 +14,7 @@ from millstream._fetch.records import ConsumerRecord
 _COLLECTIONS: tuple[Iterable[Any], ...] = ([], (), reversed([]), {}.values(), {}.items())
 _ITERATOR_TYPE_IDS = frozenset(id(type(iter(collection))) for collection in _COLLECTIONS)
 _FIRST_CHECKS = 8
+_YOUNG_GENERATIONS = (0, 1)
 
 
 class ConsumerLoop:
@@ -48,42 +49,68 @@ class ConsumerLoop:
 
 
 class CopyLoopDetector:
-    """Detects a transaction inside a loop over a copy of a poll, such as ``sorted(records)``.
+    """Detects a commit before the end of a loop over a copy of a poll, such as ``sorted(records)``.
 
     Such a program makes the same calls as a correct program until its first commit. The only
-    evidence is the loop's iterator, and finding it takes a pass over all objects. A program keeps
-    its structure, so only the first polls are checked, and later ones at doubling intervals.
+    evidence is the loop's iterator. At a poll's first output, that is normally a young object, and
+    cheap to find. Otherwise, finding it takes a pass over all objects. A program keeps its
+    structure, so only the first polls get that pass, and later ones at doubling intervals.
     """
 
     def __init__(self) -> None:
         self._polls = 0
         self._has_found = False
+        self._held: list[Iterator[object]] = []
+        self._held_count: int | None = None
+
+    def hold_running(self, items: Iterable[object]) -> None:
+        """Keep the iterators of the loops over these items, which a ``break`` would discard."""
+        identities = set(map(id, items))
+        if not identities:
+            return
+        # If fewer loops are young than the previous poll had, a collection may have aged some.
+        for generations in (_YOUNG_GENERATIONS, [None]):
+            self._held = [loop for loop in _iterators(generations) if _is_before(loop, identities)]
+            if self._held_count is not None and len(self._held) >= self._held_count:
+                break
+        self._held_count = len(self._held)
 
     def is_looping_over(self, items: Iterable[object]) -> bool:
-        """True if a running loop has yet to reach one of these items."""
+        """True if a loop has yet to reach one of these items, or was left before it."""
+        identities = set(map(id, items))
+        # An inner loop may be left early, as long as another loop reaches its end.
+        are_unfinished = [_is_before(iterator, identities) for iterator in self._held]
+        self._held = []
+        if are_unfinished and all(are_unfinished):
+            return True
         self._polls += 1
         if not (self._has_found or self._polls <= _FIRST_CHECKS or self._polls.bit_count() == 1):
             return False
-        identities = set(map(id, items))
-        is_looping = any(_leads_to(value, identities) for value in _next_values())
+        is_looping = any(_is_before(iterator, identities) for iterator in _iterators([None]))
         self._has_found |= is_looping
         return is_looping
 
 
-def _next_values() -> Iterator[object]:
-    """Yield the next value of every iterator over a built-in collection, without advancing it."""
-    # No Python code runs while the list of all objects exists. Another thread would fail to finish
-    # a tuple that the list refers to.
-    objects, same = tee(chain.from_iterable(map(gc.get_objects, [None])))
-    are_iterators = map(_ITERATOR_TYPE_IDS.__contains__, map(id, map(type, same)))
-    for iterator in list(compress(objects, are_iterators)):
-        try:
-            _, (collection,), *state = iterator.__reduce__()
-        except RuntimeError:  # Its dictionary has changed, so the loop cannot continue.
-            continue
-        index = state[0] if state else 0
-        if type(collection) in (list, tuple):
-            yield from collection[index : index + 1]
+def _iterators(generations: Iterable[int | None]) -> list[Any]:
+    """Return the iterators over built-in collections in some of the collector's generations."""
+    # The three steps are lazy, so that no Python code runs while the list has the objects. Another
+    # thread would fail to finish a tuple that the list refers to.
+    objects: list[Any] = []
+    fill = map(objects.extend, map(gc.get_objects, generations))
+    select = compress(objects, map(_ITERATOR_TYPE_IDS.__contains__, map(id, map(type, objects))))
+    clear = map(list.clear, [objects])
+    return list(filter(None, chain(fill, select, clear)))
+
+
+def _is_before(iterator: Any, identities: set[int]) -> bool:
+    """True if an iterator's next value leads to an item. The iterator is not advanced."""
+    try:
+        _, (collection,), *state = iterator.__reduce__()
+    except RuntimeError:  # Its dictionary has changed, so the loop cannot continue.
+        return False
+    index = state[0] if state else 0
+    following = collection[index : index + 1] if type(collection) in (list, tuple) else ()
+    return any(_leads_to(value, identities) for value in following)
 
 
 def _leads_to(value: Any, identities: set[int], depth: int = 2) -> bool:

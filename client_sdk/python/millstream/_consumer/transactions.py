@@ -135,6 +135,7 @@ class TransactionOffsets:
             return lists
         self.progress = progress = PollProgress(self.activity)
         self._settled, self._whole_poll_in = {}, -1
+        self.activity.on_output = lambda: self._copy_loops.hold_running(progress.copied_items())
         return list(map(progress.watch, lists))
 
     def begin_loop(self) -> ConsumerLoop:
@@ -297,7 +298,7 @@ class TransactionOffsets:
             raise UnclearProgressError(_STALLED)
         copied = self._unsettled(progress.copied_items()) if ends_block and not rest else []
         if copied and self._copy_loops.is_looping_over(copied):
-            raise UnclearProgressError("the transaction is inside a loop over a copy of the poll")
+            raise UnclearProgressError("a loop over a copy of the poll has not reached its end")
         progress.hold(rest)
         return rest
 

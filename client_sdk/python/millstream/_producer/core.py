@@ -64,6 +64,9 @@ class ProducerCore:
         """Notify the consumers that the application is sending output."""
         for activity in self._activities:
             activity.steps += 1
+            if on_output := activity.on_output:
+                activity.on_output = None
+                on_output()
 
     def _reporting(self, append: Append) -> Append:
         def report_and_append(*record: Any, **options: Any) -> Place | None:

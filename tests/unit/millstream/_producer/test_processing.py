@@ -1,6 +1,7 @@
 """Consume-transform-produce programs neither lose nor duplicate records."""
 
 import asyncio
+import gc
 import itertools
 import json
 import pickle
@@ -338,6 +339,28 @@ def whole_up_to_a_limit(records, block, send):
     whole_sorted(gathered, block, send)
 
 
+def whole_with_an_inner_break(records, block, send):
+    copy = list(records)
+    with block():
+        for record in copy:
+            for other in copy:
+                if other is record:
+                    send(record)
+                    break
+
+
+def break_in_a_copy(records, block, send):
+    break_after_output(sorted(records), block, send)
+
+
+def error_in_an_aged_copy(records, block, send):
+    with block(), suppress(ZeroDivisionError):
+        for index, record in enumerate(list(records)):
+            gc.collect(1)
+            assert 1 / (2 - index)
+            send(record)
+
+
 def each_sorted(records, block, send):
     each_record(sorted(records), block, send)
 
@@ -393,8 +416,9 @@ def run(program, world, producer, consumer, records, *, crash_at=None):
 PARTIAL = [each_record, each_record_after_a_pass, each_slice, each_group]
 PARTIAL += [break_before_output, break_after_output, break_after_a_pass]
 WHOLE = [whole_with_searches, whole_after_concatenation, whole_sorted, whole_up_to_a_limit]
+WHOLE += [whole_with_an_inner_break]
 UNKNOWN = [each_index, each_popped, each_record_backwards, output_after_a_break]
-UNKNOWN += [each_sorted, each_filtered, each_partition]
+UNKNOWN += [each_sorted, each_filtered, each_partition, break_in_a_copy, error_in_an_aged_copy]
 
 
 @pytest.mark.parametrize("program", PARTIAL)
