@@ -34,7 +34,8 @@ type SearchRequest struct {
 	Since string `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	// The latest record timestamp (exclusive), in the same forms as `since`. Empty: no limit.
 	Until string `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	// Return the newest hits first. Hits with the same timestamp are sorted by topic, partition and offset, in the same direction.
+	// Return the newest hits first. Hits with the same timestamp are sorted by `SearchHit.nanos`, topic, partition and offset, in the
+	// same direction.
 	NewestFirst bool `protobuf:"varint,5,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
 	// The maximum number of hits among the stored records. Unset: no limit. With `follow`, zero skips the stored records.
 	Limit *uint64 `protobuf:"varint,6,opt,name=limit,proto3,oneof" json:"limit,omitempty"`
@@ -392,7 +393,10 @@ type SearchHit struct {
 	Matches []string `protobuf:"bytes,3,rep,name=matches,proto3" json:"matches,omitempty"`
 	// The fields of the record. Set only with `SearchRequest.interpret`. It may be unset while the cluster has brokers of version 0.3.0,
 	// and is unset if the hit would exceed 15 MiB with it. Show such a record as plain text.
-	Line          *LogLine `protobuf:"bytes,4,opt,name=line,proto3" json:"line,omitempty"`
+	Line *LogLine `protobuf:"bytes,4,opt,name=line,proto3" json:"line,omitempty"`
+	// The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
+	// time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+	Nanos         uint32 `protobuf:"varint,5,opt,name=nanos,proto3" json:"nanos,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,6 +459,13 @@ func (x *SearchHit) GetLine() *LogLine {
 	return nil
 }
 
+func (x *SearchHit) GetNanos() uint32 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
 // A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
 // names that other senders use, and in headers. A core field is unset if the line has no value that fits it.
 type LogLine struct {
@@ -484,7 +495,9 @@ type LogLine struct {
 	// A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query.
 	OtherJson string `protobuf:"bytes,12,opt,name=other_json,json=otherJson,proto3" json:"other_json,omitempty"`
 	// The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`.
-	RequestId     *string `protobuf:"bytes,13,opt,name=request_id,json=requestId,proto3,oneof" json:"request_id,omitempty"`
+	RequestId *string `protobuf:"bytes,13,opt,name=request_id,json=requestId,proto3,oneof" json:"request_id,omitempty"`
+	// The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18.
+	StandardLevel *string `protobuf:"bytes,14,opt,name=standard_level,json=standardLevel,proto3,oneof" json:"standard_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,15 +623,30 @@ func (x *LogLine) GetRequestId() string {
 	return ""
 }
 
-// The number of hits in one group.
+func (x *LogLine) GetStandardLevel() string {
+	if x != nil && x.StandardLevel != nil {
+		return *x.StandardLevel
+	}
+	return ""
+}
+
+// The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
+// line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
 type SearchCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The value of each of `SearchCounting.fields`, shortened to 200 characters. Empty for records without the field.
+	// The value of each of `SearchCounting.fields`. Empty for records without the field. A value of more than 200 characters is
+	// abbreviated as `start…[digest]…end`, which a query accepts in place of the value.
 	Values []string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
 	// The start of the time bucket, milliseconds since 1970 UTC. Unset without `SearchCounting.interval_ms`.
 	BucketStartMs *int64 `protobuf:"varint,2,opt,name=bucket_start_ms,json=bucketStartMs,proto3,oneof" json:"bucket_start_ms,omitempty"`
 	// The number of hits.
-	Count         uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
+	// brokers of version 0.3.0.
+	Condition string `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
+	// The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
+	// overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+	BucketTotal   uint64 `protobuf:"varint,5,opt,name=bucket_total,json=bucketTotal,proto3" json:"bucket_total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -674,6 +702,20 @@ func (x *SearchCount) GetCount() uint64 {
 	return 0
 }
 
+func (x *SearchCount) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
+}
+
+func (x *SearchCount) GetBucketTotal() uint64 {
+	if x != nil {
+		return x.BucketTotal
+	}
+	return 0
+}
+
 // How far a search has come.
 type SearchProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -705,8 +747,11 @@ type SearchProgress struct {
 	NegatedHints []string `protobuf:"bytes,12,rep,name=negated_hints,json=negatedHints,proto3" json:"negated_hints,omitempty"`
 	// Sentences for people about records that open transactions hide. Show them even if there are hits.
 	TransactionHints []string `protobuf:"bytes,13,rep,name=transaction_hints,json=transactionHints,proto3" json:"transaction_hints,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The `hints` that say why the query cannot work on some of the searched lines, for example because none has a field that it
+	// names. Show them even if there are hits. Most appear only when the search of the stored records ends.
+	Warnings      []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
@@ -830,6 +875,13 @@ func (x *SearchProgress) GetTransactionHints() []string {
 	return nil
 }
 
+func (x *SearchProgress) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // A partition whose hits may be missing.
 type SearchFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -947,12 +999,13 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
 	"\bprogress\x18\x03 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xa0\x01\n" +
+	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xb6\x01\n" +
 	"\tSearchHit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\x06record\x18\x02 \x01(\v2\x1f.millstream.v1.SubscribedRecordR\x06record\x12\x18\n" +
 	"\amatches\x18\x03 \x03(\tR\amatches\x12*\n" +
-	"\x04line\x18\x04 \x01(\v2\x16.millstream.v1.LogLineR\x04line\"\x89\x04\n" +
+	"\x04line\x18\x04 \x01(\v2\x16.millstream.v1.LogLineR\x04line\x12\x14\n" +
+	"\x05nanos\x18\x05 \x01(\rR\x05nanos\"\xc8\x04\n" +
 	"\aLogLine\x12\x1e\n" +
 	"\n" +
 	"structured\x18\x01 \x01(\bR\n" +
@@ -972,7 +1025,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"other_json\x18\f \x01(\tR\totherJson\x12\"\n" +
 	"\n" +
 	"request_id\x18\r \x01(\tH\n" +
-	"R\trequestId\x88\x01\x01B\a\n" +
+	"R\trequestId\x88\x01\x01\x12*\n" +
+	"\x0estandard_level\x18\x0e \x01(\tH\vR\rstandardLevel\x88\x01\x01B\a\n" +
 	"\x05_timeB\b\n" +
 	"\x06_levelB\n" +
 	"\n" +
@@ -987,12 +1041,15 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\b_span_idB\f\n" +
 	"\n" +
 	"_exceptionB\r\n" +
-	"\v_request_id\"|\n" +
+	"\v_request_idB\x11\n" +
+	"\x0f_standard_level\"\xbd\x01\n" +
 	"\vSearchCount\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05countB\x12\n" +
-	"\x10_bucket_start_ms\"\xa6\x04\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1c\n" +
+	"\tcondition\x18\x04 \x01(\tR\tcondition\x12!\n" +
+	"\fbucket_total\x18\x05 \x01(\x04R\vbucketTotalB\x12\n" +
+	"\x10_bucket_start_ms\"\xc2\x04\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1008,7 +1065,8 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	" \x01(\x03H\x02R\auntilMs\x88\x01\x01\x12\x14\n" +
 	"\x05hints\x18\v \x03(\tR\x05hints\x12#\n" +
 	"\rnegated_hints\x18\f \x03(\tR\fnegatedHints\x12+\n" +
-	"\x11transaction_hints\x18\r \x03(\tR\x10transactionHintsB\r\n" +
+	"\x11transaction_hints\x18\r \x03(\tR\x10transactionHints\x12\x1a\n" +
+	"\bwarnings\x18\x0e \x03(\tR\bwarningsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\xad\x01\n" +

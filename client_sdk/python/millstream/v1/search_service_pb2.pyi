@@ -46,7 +46,9 @@ class SearchRequest(_message.Message):
     until: _builtins.str
     """The latest record timestamp (exclusive), in the same forms as `since`. Empty: no limit."""
     newest_first: _builtins.bool
-    """Return the newest hits first. Hits with the same timestamp are sorted by topic, partition and offset, in the same direction."""
+    """Return the newest hits first. Hits with the same timestamp are sorted by `SearchHit.nanos`, topic, partition and offset, in the
+    same direction.
+    """
     limit: _builtins.int
     """The maximum number of hits among the stored records. Unset: no limit. With `follow`, zero skips the stored records."""
     follow: _builtins.bool
@@ -216,8 +218,13 @@ class SearchHit(_message.Message):
     RECORD_FIELD_NUMBER: _builtins.int
     MATCHES_FIELD_NUMBER: _builtins.int
     LINE_FIELD_NUMBER: _builtins.int
+    NANOS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
+    nanos: _builtins.int
+    """The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
+    time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+    """
     @_builtins.property
     def record(self) -> _broker_service_pb2.SubscribedRecord:
         """The record."""
@@ -239,10 +246,11 @@ class SearchHit(_message.Message):
         record: _broker_service_pb2.SubscribedRecord | None = ...,
         matches: _abc.Iterable[_builtins.str] | None = ...,
         line: Global___LogLine | None = ...,
+        nanos: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "matches", b"matches", "record", b"record", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["line", b"line", "matches", b"matches", "nanos", b"nanos", "record", b"record", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -269,6 +277,7 @@ class LogLine(_message.Message):
     EXCEPTION_FIELD_NUMBER: _builtins.int
     OTHER_JSON_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
+    STANDARD_LEVEL_FIELD_NUMBER: _builtins.int
     structured: _builtins.bool
     """The fields hold the whole content of the line, as for a JSON object. Otherwise, show the record's value in place of the message."""
     time: _builtins.str
@@ -295,6 +304,8 @@ class LogLine(_message.Message):
     """A JSON object with the rest of the line's fields. The path of a value, joined with dots, is its name in a query."""
     request_id: _builtins.str
     """The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`."""
+    standard_level: _builtins.str
+    """The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18."""
     def __init__(
         self,
         *,
@@ -311,10 +322,11 @@ class LogLine(_message.Message):
         exception: _builtins.str | None = ...,
         other_json: _builtins.str = ...,
         request_id: _builtins.str | None = ...,
+        standard_level: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "other_json", b"other_json", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "structured", b"structured", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "other_json", b"other_json", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "structured", b"structured", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exception: _TypeAlias = _typing.Literal["exception"]  # noqa: Y015
     _WhichOneofArgType__exception: _TypeAlias = _typing.Literal["_exception", b"_exception"]  # noqa: Y015
@@ -334,6 +346,8 @@ class LogLine(_message.Message):
     _WhichOneofArgType__service: _TypeAlias = _typing.Literal["_service", b"_service"]  # noqa: Y015
     _WhichOneofReturnType__span_id: _TypeAlias = _typing.Literal["span_id"]  # noqa: Y015
     _WhichOneofArgType__span_id: _TypeAlias = _typing.Literal["_span_id", b"_span_id"]  # noqa: Y015
+    _WhichOneofReturnType__standard_level: _TypeAlias = _typing.Literal["standard_level"]  # noqa: Y015
+    _WhichOneofArgType__standard_level: _TypeAlias = _typing.Literal["_standard_level", b"_standard_level"]  # noqa: Y015
     _WhichOneofReturnType__time: _TypeAlias = _typing.Literal["time"]  # noqa: Y015
     _WhichOneofArgType__time: _TypeAlias = _typing.Literal["_time", b"_time"]  # noqa: Y015
     _WhichOneofReturnType__trace_id: _TypeAlias = _typing.Literal["trace_id"]  # noqa: Y015
@@ -357,6 +371,8 @@ class LogLine(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__span_id) -> _WhichOneofReturnType__span_id | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__standard_level) -> _WhichOneofReturnType__standard_level | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__time) -> _WhichOneofReturnType__time | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__trace_id) -> _WhichOneofReturnType__trace_id | None: ...
@@ -365,20 +381,34 @@ Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
 
 @_typing.final
 class SearchCount(_message.Message):
-    """The number of hits in one group."""
+    """The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
+    line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     VALUES_FIELD_NUMBER: _builtins.int
     BUCKET_START_MS_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
+    BUCKET_TOTAL_FIELD_NUMBER: _builtins.int
     bucket_start_ms: _builtins.int
     """The start of the time bucket, milliseconds since 1970 UTC. Unset without `SearchCounting.interval_ms`."""
     count: _builtins.int
     """The number of hits."""
+    condition: _builtins.str
+    """The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
+    brokers of version 0.3.0.
+    """
+    bucket_total: _builtins.int
+    """The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
+    overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+    """
     @_builtins.property
     def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The value of each of `SearchCounting.fields`, shortened to 200 characters. Empty for records without the field."""
+        """The value of each of `SearchCounting.fields`. Empty for records without the field. A value of more than 200 characters is
+        abbreviated as `start…[digest]…end`, which a query accepts in place of the value.
+        """
 
     def __init__(
         self,
@@ -386,10 +416,12 @@ class SearchCount(_message.Message):
         values: _abc.Iterable[_builtins.str] | None = ...,
         bucket_start_ms: _builtins.int | None = ...,
         count: _builtins.int = ...,
+        condition: _builtins.str = ...,
+        bucket_total: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms", "count", b"count", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms", "bucket_total", b"bucket_total", "condition", b"condition", "count", b"count", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bucket_start_ms: _TypeAlias = _typing.Literal["bucket_start_ms"]  # noqa: Y015
     _WhichOneofArgType__bucket_start_ms: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms"]  # noqa: Y015
@@ -416,6 +448,7 @@ class SearchProgress(_message.Message):
     HINTS_FIELD_NUMBER: _builtins.int
     NEGATED_HINTS_FIELD_NUMBER: _builtins.int
     TRANSACTION_HINTS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -454,6 +487,12 @@ class SearchProgress(_message.Message):
     def transaction_hints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences for people about records that open transactions hide. Show them even if there are hits."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `hints` that say why the query cannot work on some of the searched lines, for example because none has a field that it
+        names. Show them even if there are hits. Most appear only when the search of the stored records ends.
+        """
+
     def __init__(
         self,
         *,
@@ -470,10 +509,11 @@ class SearchProgress(_message.Message):
         hints: _abc.Iterable[_builtins.str] | None = ...,
         negated_hints: _abc.Iterable[_builtins.str] | None = ...,
         transaction_hints: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015

@@ -26,13 +26,15 @@ from millstream.v1 import errors_pb2 as millstream_dot_v1_dot_errors__pb2
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\"millstream/v1/search_service.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xc8\x01\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x14has_open_transaction\x18\x07 \x01(\x08\x42\x0c\n\n_newest_ms\"3\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"\x97\x03\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCounting\x12\x11\n\tinterpret\x18\x10 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"\x9d\x02\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\"q\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_bound_ms\"\x8c\x01\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x36\n\x07segment\x18\x07 \x01(\x0b\x32#.millstream_server.v1.SegmentSourceH\x00\x42\x08\n\x06sourceJ\x04\x08\x02\x10\x07\"\x97\x01\n\rSegmentSource\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x04 \x01(\x08\x12\x39\n\x07\x61\x62orted\x18\x05 \x03(\x0b\x32(.millstream_server.v1.SkippedTransaction\"V\n\x12SkippedTransaction\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x15\n\rmarker_offset\x18\x03 \x01(\x04\"k\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome\"\xc8\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopicB\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3millstream_server/v1/partition_search_service.proto\x12\x14millstream_server.v1\x1a\x1amillstream/v1/errors.proto\x1a\"millstream/v1/search_service.proto\"R\n\x13GetLogRangesRequest\x12;\n\npartitions\x18\x01 \x03(\x0b\x32\'.millstream_server.v1.SearchedPartition\"8\n\x11SearchedPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\"F\n\x14GetLogRangesResponse\x12.\n\x06ranges\x18\x01 \x03(\x0b\x32\x1e.millstream_server.v1.LogRange\"\xc8\x01\n\x08LogRange\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12)\n\x05\x65rror\x18\x04 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x16\n\tnewest_ms\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x1c\n\x14has_open_transaction\x18\x07 \x01(\x08\x42\x0c\n\n_newest_ms\"B\n\x0bHitPosition\x12\x14\n\x0ctimestamp_ms\x18\x01 \x01(\x03\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\r\n\x05nanos\x18\x03 \x01(\r\"\xd7\x03\n\x11SearchSpanRequest\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x12\n\nend_offset\x18\x05 \x01(\x04\x12\r\n\x05query\x18\x06 \x01(\t\x12\x15\n\x08since_ms\x18\x07 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x08 \x01(\x03H\x01\x88\x01\x01\x12\x14\n\x0cnewest_first\x18\t \x01(\x08\x12\x30\n\x05\x61\x66ter\x18\n \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x10\n\x08hits_max\x18\x0b \x01(\r\x12\x11\n\tbytes_max\x18\x0c \x01(\r\x12\x0c\n\x04text\x18\r \x01(\x08\x12\x11\n\thighlight\x18\x0e \x01(\x08\x12,\n\x05\x63ount\x18\x0f \x01(\x0b\x32\x1d.millstream.v1.SearchCounting\x12\x11\n\tinterpret\x18\x10 \x01(\x08\x12\x15\n\rsort_by_nanos\x18\x11 \x01(\x08\x12\x0e\n\x06probes\x18\x12 \x03(\t\x12\x17\n\x0fprobe_hits_only\x18\x13 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"p\n\x0cProbeResults\x12\x0f\n\x07matched\x18\x01 \x03(\t\x12\x10\n\x08\x65xcluded\x18\x02 \x03(\t\x12\x15\n\rsampled_lines\x18\x03 \x01(\r\x12\x0e\n\x06\x66ields\x18\x04 \x03(\t\x12\x16\n\x0enumeric_fields\x18\x05 \x03(\t\"\xfc\x03\n\x12SearchSpanResponse\x12&\n\x04hits\x18\x01 \x03(\x0b\x32\x18.millstream.v1.SearchHit\x12\x14\n\x0chit_times_ms\x18\x02 \x03(\x03\x12*\n\x06\x63ounts\x18\x03 \x03(\x0b\x32\x1a.millstream.v1.SearchCount\x12\x36\n\tremaining\x18\x04 \x03(\x0b\x32#.millstream_server.v1.RemainingSpan\x12\x16\n\x0esearched_bytes\x18\x05 \x01(\x04\x12)\n\x05\x65rror\x18\x06 \x01(\x0e\x32\x1a.millstream.v1.ErrorReason\x12\x0f\n\x07message\x18\x07 \x01(\t\x12\x11\n\tworker_us\x18\x08 \x01(\x04\x12\x14\n\x0cscan_version\x18\t \x01(\r\x12\x32\n\x06probes\x18\n \x01(\x0b\x32\".millstream_server.v1.ProbeResults\x12H\n\x08overlaps\x18\x0b \x03(\x0b\x32\x36.millstream_server.v1.SearchSpanResponse.OverlapsEntry\x12\x18\n\x10irregular_fields\x18\x0c \x03(\t\x1a/\n\rOverlapsEntry\x12\x0b\n\x03key\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\"q\n\rRemainingSpan\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x12\n\nend_offset\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x15\n\x08\x62ound_ms\x18\x04 \x01(\x03H\x00\x88\x01\x01\x42\x0b\n\t_bound_ms\"\x8c\x01\n\x08ScanTask\x12\x38\n\x07request\x18\x01 \x01(\x0b\x32\'.millstream_server.v1.SearchSpanRequest\x12\x36\n\x07segment\x18\x07 \x01(\x0b\x32#.millstream_server.v1.SegmentSourceH\x00\x42\x08\n\x06sourceJ\x04\x08\x02\x10\x07\"\x97\x01\n\rSegmentSource\x12\x0c\n\x04path\x18\x01 \x01(\x0c\x12\x10\n\x08position\x18\x02 \x01(\x04\x12\x12\n\nsize_bytes\x18\x03 \x01(\x04\x12\x17\n\x0flog_append_time\x18\x04 \x01(\x08\x12\x39\n\x07\x61\x62orted\x18\x05 \x03(\x0b\x32(.millstream_server.v1.SkippedTransaction\"V\n\x12SkippedTransaction\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x04\x12\x14\n\x0c\x66irst_offset\x18\x02 \x01(\x04\x12\x15\n\rmarker_offset\x18\x03 \x01(\x04\"k\n\nScanResult\x12<\n\x08response\x18\x01 \x01(\x0b\x32(.millstream_server.v1.SearchSpanResponseH\x00\x12\x14\n\nunreadable\x18\x02 \x01(\tH\x00\x42\t\n\x07outcome\"\xdf\x01\n\x0cSearchCursor\x12\x18\n\x10request_checksum\x18\x01 \x01(\x07\x12\x15\n\x08since_ms\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08until_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x11\n\tfollowing\x18\x04 \x01(\x08\x12\x10\n\x08\x62\x65gan_ms\x18\x05 \x01(\x03\x12\x31\n\x06topics\x18\x06 \x03(\x0b\x32!.millstream_server.v1.CursorTopic\x12\x15\n\rsort_by_nanos\x18\x07 \x01(\x08\x42\x0b\n\t_since_msB\x0b\n\t_until_ms\"h\n\x0b\x43ursorTopic\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x39\n\npartitions\x18\x03 \x03(\x0b\x32%.millstream_server.v1.CursorPartition\"\xa6\x01\n\x0f\x43ursorPartition\x12\x14\n\x0cstart_offset\x18\x01 \x01(\x04\x12\x17\n\nend_offset\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x30\n\x05\x61\x66ter\x18\x03 \x01(\x0b\x32!.millstream_server.v1.HitPosition\x12\x0e\n\x06stored\x18\x04 \x01(\x08\x12\x13\n\x0bunavailable\x18\x05 \x01(\x08\x42\r\n\x0b_end_offset2\xea\x01\n\x16PartitionSearchService\x12j\n\x0cGetLogRanges\x12).millstream_server.v1.GetLogRangesRequest\x1a*.millstream_server.v1.GetLogRangesResponse\"\x03\x90\x02\x01\x12\x64\n\nSearchSpan\x12\'.millstream_server.v1.SearchSpanRequest\x1a(.millstream_server.v1.SearchSpanResponse\"\x03\x90\x02\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'millstream_protocol.v1.partition_search_service_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._loaded_options = None
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_options = b'8\001'
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['GetLogRanges']._loaded_options = None
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['GetLogRanges']._serialized_options = b'\220\002\001'
   _globals['_PARTITIONSEARCHSERVICE'].methods_by_name['SearchSpan']._loaded_options = None
@@ -46,27 +48,31 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LOGRANGE']._serialized_start=356
   _globals['_LOGRANGE']._serialized_end=556
   _globals['_HITPOSITION']._serialized_start=558
-  _globals['_HITPOSITION']._serialized_end=609
-  _globals['_SEARCHSPANREQUEST']._serialized_start=612
-  _globals['_SEARCHSPANREQUEST']._serialized_end=1019
-  _globals['_SEARCHSPANRESPONSE']._serialized_start=1022
-  _globals['_SEARCHSPANRESPONSE']._serialized_end=1307
-  _globals['_REMAININGSPAN']._serialized_start=1309
-  _globals['_REMAININGSPAN']._serialized_end=1422
-  _globals['_SCANTASK']._serialized_start=1425
-  _globals['_SCANTASK']._serialized_end=1565
-  _globals['_SEGMENTSOURCE']._serialized_start=1568
-  _globals['_SEGMENTSOURCE']._serialized_end=1719
-  _globals['_SKIPPEDTRANSACTION']._serialized_start=1721
-  _globals['_SKIPPEDTRANSACTION']._serialized_end=1807
-  _globals['_SCANRESULT']._serialized_start=1809
-  _globals['_SCANRESULT']._serialized_end=1916
-  _globals['_SEARCHCURSOR']._serialized_start=1919
-  _globals['_SEARCHCURSOR']._serialized_end=2119
-  _globals['_CURSORTOPIC']._serialized_start=2121
-  _globals['_CURSORTOPIC']._serialized_end=2225
-  _globals['_CURSORPARTITION']._serialized_start=2228
-  _globals['_CURSORPARTITION']._serialized_end=2394
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=2397
-  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=2631
+  _globals['_HITPOSITION']._serialized_end=624
+  _globals['_SEARCHSPANREQUEST']._serialized_start=627
+  _globals['_SEARCHSPANREQUEST']._serialized_end=1098
+  _globals['_PROBERESULTS']._serialized_start=1100
+  _globals['_PROBERESULTS']._serialized_end=1212
+  _globals['_SEARCHSPANRESPONSE']._serialized_start=1215
+  _globals['_SEARCHSPANRESPONSE']._serialized_end=1723
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_start=1676
+  _globals['_SEARCHSPANRESPONSE_OVERLAPSENTRY']._serialized_end=1723
+  _globals['_REMAININGSPAN']._serialized_start=1725
+  _globals['_REMAININGSPAN']._serialized_end=1838
+  _globals['_SCANTASK']._serialized_start=1841
+  _globals['_SCANTASK']._serialized_end=1981
+  _globals['_SEGMENTSOURCE']._serialized_start=1984
+  _globals['_SEGMENTSOURCE']._serialized_end=2135
+  _globals['_SKIPPEDTRANSACTION']._serialized_start=2137
+  _globals['_SKIPPEDTRANSACTION']._serialized_end=2223
+  _globals['_SCANRESULT']._serialized_start=2225
+  _globals['_SCANRESULT']._serialized_end=2332
+  _globals['_SEARCHCURSOR']._serialized_start=2335
+  _globals['_SEARCHCURSOR']._serialized_end=2558
+  _globals['_CURSORTOPIC']._serialized_start=2560
+  _globals['_CURSORTOPIC']._serialized_end=2664
+  _globals['_CURSORPARTITION']._serialized_start=2667
+  _globals['_CURSORPARTITION']._serialized_end=2833
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_start=2836
+  _globals['_PARTITIONSEARCHSERVICE']._serialized_end=3070
 # @@protoc_insertion_point(module_scope)

@@ -150,19 +150,23 @@ class HitPosition(_message.Message):
 
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
+    NANOS_FIELD_NUMBER: _builtins.int
     timestamp_ms: _builtins.int
     """Timestamp, milliseconds since 1970 UTC."""
     offset: _builtins.int
     """Offset. A value outside the log stands for the position before all hits with this timestamp."""
+    nanos: _builtins.int
+    """As in `SearchHit`. It sorts between the timestamp and the offset."""
     def __init__(
         self,
         *,
         timestamp_ms: _builtins.int = ...,
         offset: _builtins.int = ...,
+        nanos: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["offset", b"offset", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nanos", b"nanos", "offset", b"offset", "timestamp_ms", b"timestamp_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -190,6 +194,9 @@ class SearchSpanRequest(_message.Message):
     HIGHLIGHT_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
     INTERPRET_FIELD_NUMBER: _builtins.int
+    SORT_BY_NANOS_FIELD_NUMBER: _builtins.int
+    PROBES_FIELD_NUMBER: _builtins.int
+    PROBE_HITS_ONLY_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -218,6 +225,10 @@ class SearchSpanRequest(_message.Message):
     """As in `SearchRequest`."""
     interpret: _builtins.bool
     """As in `SearchRequest`."""
+    sort_by_nanos: _builtins.bool
+    """Set `SearchHit.nanos`, and sort by it."""
+    probe_hits_only: _builtins.bool
+    """Try the probes only on the hits."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -225,6 +236,10 @@ class SearchSpanRequest(_message.Message):
     @_builtins.property
     def count(self) -> _search_service_pb2.SearchCounting:
         """As in `SearchRequest`."""
+
+    @_builtins.property
+    def probes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Queries such as `status=*`, for each of which the search wants to know whether any line in its time range matches."""
 
     def __init__(
         self,
@@ -245,10 +260,13 @@ class SearchSpanRequest(_message.Message):
         highlight: _builtins.bool = ...,
         count: _search_service_pb2.SearchCounting | None = ...,
         interpret: _builtins.bool = ...,
+        sort_by_nanos: _builtins.bool = ...,
+        probes: _abc.Iterable[_builtins.str] | None = ...,
+        probe_hits_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "query", b"query", "since_ms", b"since_ms", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -262,10 +280,76 @@ class SearchSpanRequest(_message.Message):
 Global___SearchSpanRequest: _TypeAlias = SearchSpanRequest  # noqa: Y015
 
 @_typing.final
+class ProbeResults(_message.Message):
+    """The outcome of `SearchSpanRequest.probes`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MATCHED_FIELD_NUMBER: _builtins.int
+    EXCLUDED_FIELD_NUMBER: _builtins.int
+    SAMPLED_LINES_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    NUMERIC_FIELDS_FIELD_NUMBER: _builtins.int
+    sampled_lines: _builtins.int
+    """The number of lines in the sample, on which all probes were tried."""
+    @_builtins.property
+    def matched(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The probes that a line matches."""
+
+    @_builtins.property
+    def excluded(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The probes that certainly no line of the chunk matches."""
+
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names of fields in the sample. Empty if all probes matched."""
+
+    @_builtins.property
+    def numeric_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `fields` that held a number."""
+
+    def __init__(
+        self,
+        *,
+        matched: _abc.Iterable[_builtins.str] | None = ...,
+        excluded: _abc.Iterable[_builtins.str] | None = ...,
+        sampled_lines: _builtins.int = ...,
+        fields: _abc.Iterable[_builtins.str] | None = ...,
+        numeric_fields: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["excluded", b"excluded", "fields", b"fields", "matched", b"matched", "numeric_fields", b"numeric_fields", "sampled_lines", b"sampled_lines"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProbeResults: _TypeAlias = ProbeResults  # noqa: Y015
+
+@_typing.final
 class SearchSpanResponse(_message.Message):
     """The result for a chunk."""
 
     DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class OverlapsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     HITS_FIELD_NUMBER: _builtins.int
     HIT_TIMES_MS_FIELD_NUMBER: _builtins.int
@@ -275,6 +359,10 @@ class SearchSpanResponse(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     WORKER_US_FIELD_NUMBER: _builtins.int
+    SCAN_VERSION_FIELD_NUMBER: _builtins.int
+    PROBES_FIELD_NUMBER: _builtins.int
+    OVERLAPS_FIELD_NUMBER: _builtins.int
+    IRREGULAR_FIELDS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """Stored bytes that were scanned."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -283,6 +371,10 @@ class SearchSpanResponse(_message.Message):
     """An explanation of the error."""
     worker_us: _builtins.int
     """The CPU time that the worker used, for the quota of the client."""
+    scan_version: _builtins.int
+    """How the leader interprets lines and queries. Version 0.3.0 leaves it zero, and ignores `sort_by_nanos` and `probes`. Set only if
+    records were scanned.
+    """
     @_builtins.property
     def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """The hits in the scanned part, sorted."""
@@ -301,6 +393,20 @@ class SearchSpanResponse(_message.Message):
     def remaining(self) -> _containers.RepeatedCompositeFieldContainer[Global___RemainingSpan]:
         """The parts that were not scanned and may have hits."""
 
+    @_builtins.property
+    def probes(self) -> Global___ProbeResults:
+        """The outcome of the probes."""
+
+    @_builtins.property
+    def overlaps(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """By how much the sum of `counts` exceeds the number of hits, for the start of each time bucket, or for zero without buckets."""
+
+    @_builtins.property
+    def irregular_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The counted fields that need a longer condition: a hit had null, an empty text or only an object in it, or a level under a custom
+        name.
+        """
+
     def __init__(
         self,
         *,
@@ -312,10 +418,14 @@ class SearchSpanResponse(_message.Message):
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
         worker_us: _builtins.int = ...,
+        scan_version: _builtins.int = ...,
+        probes: Global___ProbeResults | None = ...,
+        overlaps: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        irregular_fields: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "remaining", b"remaining", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "irregular_fields", b"irregular_fields", "message", b"message", "overlaps", b"overlaps", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -501,6 +611,7 @@ class SearchCursor(_message.Message):
     FOLLOWING_FIELD_NUMBER: _builtins.int
     BEGAN_MS_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
+    SORT_BY_NANOS_FIELD_NUMBER: _builtins.int
     request_checksum: _builtins.int
     """A checksum of the request fields that must not change."""
     since_ms: _builtins.int
@@ -511,6 +622,8 @@ class SearchCursor(_message.Message):
     """As in `SearchProgress`."""
     began_ms: _builtins.int
     """When the search began, milliseconds since 1970 UTC."""
+    sort_by_nanos: _builtins.bool
+    """As in `SearchSpanRequest`. A search keeps the order with which it began."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___CursorTopic]:
         """The topics of the search."""
@@ -524,10 +637,11 @@ class SearchCursor(_message.Message):
         following: _builtins.bool = ...,
         began_ms: _builtins.int = ...,
         topics: _abc.Iterable[Global___CursorTopic] | None = ...,
+        sort_by_nanos: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "began_ms", b"began_ms", "following", b"following", "request_checksum", b"request_checksum", "since_ms", b"since_ms", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "began_ms", b"began_ms", "following", b"following", "request_checksum", b"request_checksum", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "topics", b"topics", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKCAQoJU2VhcmNoSGl0Eg0KBXRvcGljGAEgASgJEi8KBnJlY29yZBgCIAEoCzIfLm1pbGxzdHJlYW0udjEuU3Vic2NyaWJlZFJlY29yZBIPCgdtYXRjaGVzGAMgAygJEiQKBGxpbmUYBCABKAsyFi5taWxsc3RyZWFtLnYxLkxvZ0xpbmUimQMKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBAUIHCgVfdGltZUIICgZfbGV2ZWxCCgoIX21lc3NhZ2VCCQoHX2xvZ2dlckIKCghfc2VydmljZUIHCgVfaG9zdEIGCgRfcGlkQgsKCV90cmFjZV9pZEIKCghfc3Bhbl9pZEIMCgpfZXhjZXB0aW9uQg0KC19yZXF1ZXN0X2lkIl4KC1NlYXJjaENvdW50Eg4KBnZhbHVlcxgBIAMoCRIcCg9idWNrZXRfc3RhcnRfbXMYAiABKANIAIgBARINCgVjb3VudBgDIAEoBEISChBfYnVja2V0X3N0YXJ0X21zIv8CCg5TZWFyY2hQcm9ncmVzcxIYChBwYXJ0aXRpb25zX3RvdGFsGAEgASgNEhcKD3BhcnRpdGlvbnNfZG9uZRgCIAEoDRIWCg5ieXRlc19zZWFyY2hlZBgDIAEoBBIXCg9ieXRlc19yZW1haW5pbmcYBCABKAQSFwoKcmVhY2hlZF9tcxgFIAEoA0gAiAEBEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEhEKCWZvbGxvd2luZxgHIAEoCBIVCg1saW1pdF9yZWFjaGVkGAggASgIEhUKCHNpbmNlX21zGAkgASgDSAGIAQESFQoIdW50aWxfbXMYCiABKANIAogBARINCgVoaW50cxgLIAMoCRIVCg1uZWdhdGVkX2hpbnRzGAwgAygJEhkKEXRyYW5zYWN0aW9uX2hpbnRzGA0gAygJQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKRAQoJU2VhcmNoSGl0Eg0KBXRvcGljGAEgASgJEi8KBnJlY29yZBgCIAEoCzIfLm1pbGxzdHJlYW0udjEuU3Vic2NyaWJlZFJlY29yZBIPCgdtYXRjaGVzGAMgAygJEiQKBGxpbmUYBCABKAsyFi5taWxsc3RyZWFtLnYxLkxvZ0xpbmUSDQoFbmFub3MYBSABKA0iyQMKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBARIbCg5zdGFuZGFyZF9sZXZlbBgOIAEoCUgLiAEBQgcKBV90aW1lQggKBl9sZXZlbEIKCghfbWVzc2FnZUIJCgdfbG9nZ2VyQgoKCF9zZXJ2aWNlQgcKBV9ob3N0QgYKBF9waWRCCwoJX3RyYWNlX2lkQgoKCF9zcGFuX2lkQgwKCl9leGNlcHRpb25CDQoLX3JlcXVlc3RfaWRCEQoPX3N0YW5kYXJkX2xldmVsIocBCgtTZWFyY2hDb3VudBIOCgZ2YWx1ZXMYASADKAkSHAoPYnVja2V0X3N0YXJ0X21zGAIgASgDSACIAQESDQoFY291bnQYAyABKAQSEQoJY29uZGl0aW9uGAQgASgJEhQKDGJ1Y2tldF90b3RhbBgFIAEoBEISChBfYnVja2V0X3N0YXJ0X21zIpEDCg5TZWFyY2hQcm9ncmVzcxIYChBwYXJ0aXRpb25zX3RvdGFsGAEgASgNEhcKD3BhcnRpdGlvbnNfZG9uZRgCIAEoDRIWCg5ieXRlc19zZWFyY2hlZBgDIAEoBBIXCg9ieXRlc19yZW1haW5pbmcYBCABKAQSFwoKcmVhY2hlZF9tcxgFIAEoA0gAiAEBEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEhEKCWZvbGxvd2luZxgHIAEoCBIVCg1saW1pdF9yZWFjaGVkGAggASgIEhUKCHNpbmNlX21zGAkgASgDSAGIAQESFQoIdW50aWxfbXMYCiABKANIAogBARINCgVoaW50cxgLIAMoCRIVCg1uZWdhdGVkX2hpbnRzGAwgAygJEhkKEXRyYW5zYWN0aW9uX2hpbnRzGA0gAygJEhAKCHdhcm5pbmdzGA4gAygJQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
  * A search.
@@ -53,7 +53,8 @@ export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
   until: string;
 
   /**
-   * Return the newest hits first. Hits with the same timestamp are sorted by topic, partition and offset, in the same direction.
+   * Return the newest hits first. Hits with the same timestamp are sorted by `SearchHit.nanos`, topic, partition and offset, in the
+   * same direction.
    *
    * @generated from field: bool newest_first = 5;
    */
@@ -272,6 +273,14 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
    * @generated from field: millstream.v1.LogLine line = 4;
    */
   line?: LogLine;
+
+  /**
+   * The nanoseconds, below one million, by which the line's own time is later than the record's timestamp. Zero if the line has no
+   * time within that millisecond, or if the search began while the cluster had brokers of version 0.3.0.
+   *
+   * @generated from field: uint32 nanos = 5;
+   */
+  nanos: number;
 };
 
 /**
@@ -378,6 +387,13 @@ export type LogLine = Message<"millstream.v1.LogLine"> & {
    * @generated from field: optional string request_id = 13;
    */
   requestId?: string;
+
+  /**
+   * The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18.
+   *
+   * @generated from field: optional string standard_level = 14;
+   */
+  standardLevel?: string;
 };
 
 /**
@@ -388,13 +404,15 @@ export const LogLineSchema: GenMessage<LogLine> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 5);
 
 /**
- * The number of hits in one group.
+ * The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
+ * line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
  *
  * @generated from message millstream.v1.SearchCount
  */
 export type SearchCount = Message<"millstream.v1.SearchCount"> & {
   /**
-   * The value of each of `SearchCounting.fields`, shortened to 200 characters. Empty for records without the field.
+   * The value of each of `SearchCounting.fields`. Empty for records without the field. A value of more than 200 characters is
+   * abbreviated as `start…[digest]…end`, which a query accepts in place of the value.
    *
    * @generated from field: repeated string values = 1;
    */
@@ -413,6 +431,22 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
    * @generated from field: uint64 count = 3;
    */
   count: bigint;
+
+  /**
+   * The query `(QUERY) CONDITION` finds exactly the hits of this group, within its time bucket. Empty without fields, and from
+   * brokers of version 0.3.0.
+   *
+   * @generated from field: string condition = 4;
+   */
+  condition: string;
+
+  /**
+   * The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
+   * overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
+   *
+   * @generated from field: uint64 bucket_total = 5;
+   */
+  bucketTotal: bigint;
 };
 
 /**
@@ -520,6 +554,14 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
    * @generated from field: repeated string transaction_hints = 13;
    */
   transactionHints: string[];
+
+  /**
+   * The `hints` that say why the query cannot work on some of the searched lines, for example because none has a field that it
+   * names. Show them even if there are hits. Most appear only when the search of the stored records ends.
+   *
+   * @generated from field: repeated string warnings = 14;
+   */
+  warnings: string[];
 };
 
 /**
