@@ -27,6 +27,8 @@ class ClusterDefaults(Struct, frozen=True):
     partition_count_max: int = 50_000
     # Whether a write to an unknown topic may create it (auto.create.topics.enable).
     auto_create_topics: bool = False
+    # The same for log topics only (auto.create.log.topics.enable).
+    auto_create_log_topics: bool = False
     # Topic configuration for topics that do not set their own.
     topic_configs: Mapping[str, str] = field(default_factory=dict)
 

@@ -216,7 +216,7 @@ def auto_create_topic(
         return Decision(pb.ExecuteResponse())
     check_topic_name(body.name)
     _refuse_reserved(image, body.name)
-    if not defaults.auto_create_topics:
+    if not (defaults.auto_create_topics or (body.is_log_topic and defaults.auto_create_log_topics)):
         raise ServiceError(
             Reason.UNKNOWN_TOPIC,
             f"topic {body.name} does not exist, and auto.create.topics.enable is off",

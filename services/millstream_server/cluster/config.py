@@ -4,6 +4,7 @@ from msgspec import Struct, field
 
 from millstream_metadata.topics import topic_config
 from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.text.log_topics import LogTopics
 
 
 class NodeSetting(Struct, frozen=True):
@@ -61,6 +62,8 @@ class ClusterConfig(Struct, frozen=True):
     retention: dict[str, int] = field(default_factory=dict)
     # Whether a missing topic is created on first use (auto.create.topics.enable).
     auto_create_topics: bool = False
+    # The topics that hold logs, and whether a write creates them regardless of the above.
+    log_topics: LogTopics = field(default_factory=LogTopics)
     # The part of this node's configuration that clients may read, by key.
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
     # Only used to describe a node that has no log directory.

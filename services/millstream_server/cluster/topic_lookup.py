@@ -6,8 +6,9 @@ from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.access import Operation, topics
+from millstream_server.runtime.rpc.access import TOPIC, Operation, topics
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.log_topics import LogTopics
 
 # Topics, each by its name or its id, with the numbers of some of their partitions.
 NamedPartitions = Iterable[tuple[str | bytes, Iterable[int]]]
@@ -44,22 +45,35 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
     return topic
 
 
-async def auto_create(plane: MetadataPlane, name: str, caller: Caller) -> Image:
+def sends_logs(caller: Caller, name: str, log_topics: LogTopics) -> bool:
+    """True if a write would create this log topic, and the caller may write to it. Some Kafka
+    consumers also ask for missing topics, and only the permission tells them from producers."""
+    return log_topics.creates(name) and caller.access.permits(TOPIC, name, Operation.WRITE)
+
+
+async def auto_create(
+    plane: MetadataPlane, name: str, caller: Caller, log_topics: LogTopics
+) -> Image:
     """Create a topic with the cluster's defaults unless it exists, and return an image with it.
-    Raises ServiceError: UNKNOWN_TOPIC if auto.create.topics.enable is off, or if the caller may not
-    create the topic."""
+    Raises ServiceError: UNKNOWN_TOPIC if the settings or the caller's permissions do not allow it
+    to create the topic."""
     try:
         await caller.access.check(topics([name], Operation.CREATE))
     except ServiceError as denial:
         message = f"topic {name!r} does not exist, and {denial.message}"
         raise ServiceError(Reason.UNKNOWN_TOPIC, message, {"topic": name}) from None
-    return await create_with_defaults(plane, name, caller)
+    return await create_with_defaults(plane, name, caller, log_topics)
 
 
 async def create_with_defaults(
-    plane: MetadataPlane, name: str, caller: Caller, timeout_ms: int | None = None
+    plane: MetadataPlane,
+    name: str,
+    caller: Caller,
+    log_topics: LogTopics,
+    timeout_ms: int | None = None,
 ) -> Image:
     """Do the work of ``auto_create`` for a caller whose permission has been checked."""
-    create = pb.ExecuteRequest(auto_create_topic=pb.AutoCreateTopic(name=name))
+    topic = pb.AutoCreateTopic(name=name, is_log_topic=sends_logs(caller, name, log_topics))
+    create = pb.ExecuteRequest(auto_create_topic=topic)
     response = await plane.execute(create, timeout_ms=timeout_ms, caller=caller)
     return await plane.wait_for_version(response.version, timeout_ms=timeout_ms)

@@ -701,16 +701,20 @@ class AutoCreateTopic(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    IS_LOG_TOPIC_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the topic."""
+    is_log_topic: _builtins.bool
+    """Whether a sender needs it as a log topic, for which auto.create.log.topics.enable is enough. An older controller ignores this."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        is_log_topic: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_log_topic", b"is_log_topic", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -101,8 +101,11 @@ class Routing:
 
         Raises ServiceError UNKNOWN_TOPIC, PERMISSION_DENIED, or the controller's error.
         """
-        if not self._config.auto_create_topics:
+        config = self._config
+        if not (config.auto_create_topics or config.log_topics.creates(name)):
             return self.topic(name)
         await caller.access.check(topics([name], Operation.CREATE))
-        await create_with_defaults(self._cluster, name, caller, self._config.leader_wait_ms)
+        await create_with_defaults(
+            self._cluster, name, caller, config.log_topics, config.leader_wait_ms
+        )
         return self.topic(name)

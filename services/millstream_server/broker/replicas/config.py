@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.storage.model.config import LogConfig
 
 _MIB = 1024 * 1024
@@ -18,6 +19,8 @@ class BrokerConfig(Struct, frozen=True):
     topic_defaults: Mapping[str, str] = field(default_factory=dict)
     # Whether publishing to an unknown topic creates it. It is off so that a typo cannot do so.
     auto_create_topics: bool = False
+    # The topics that hold logs, and whether a write creates them regardless of the above.
+    log_topics: LogTopics = field(default_factory=LogTopics)
     # How long a call for plain records waits for a leader to be elected or to open its log.
     leader_wait_ms: int = 5_000
     # Maximum records per `Publish`, which builds batches on the event loop at about 3 µs a record.

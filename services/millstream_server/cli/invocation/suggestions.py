@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-from millstream_server.runtime.text.topic_patterns import is_pattern, matching
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern, matching
 
 _SEPARATOR = re.compile(r"[._-]")
 # Text between wildcards. The lookahead excludes the inside of a set.
@@ -16,6 +16,10 @@ _NAME_SIMILARITY_MIN = 0.75
 def suggest_topic(name: str, known: Iterable[str]) -> str:
     """Return ``"; did you mean ...?"`` for a name or pattern that selects none of the known topics,
     or ``""`` if nothing is similar."""
+    if name == LOG_TOPICS:
+        return f"; only search and tail accept {LOG_TOPICS}"
+    if name.startswith("@"):
+        return f"; did you mean {LOG_TOPICS!r}?"
     topics = sorted(known)
     found = next(_patterns(name, topics) if is_pattern(name) else _names(name, topics), name)
     return "" if found == name else f"; did you mean {found!r}?"

@@ -6,6 +6,7 @@ from difflib import get_close_matches
 from typing import NamedTuple
 
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS
 
 USER_PREFIX = "User:"
 EVERYONE = "User:*"
@@ -84,6 +85,11 @@ def parse_resource(kind: str, text: str) -> Resource:
         raise UsageError(
             f"{text!r}: an ACL matches a name or a prefix, so * can only be at the end, as in "
             "'logs.*'"
+        )
+    if kind == "TOPIC" and text == LOG_TOPICS:
+        raise UsageError(
+            f"an ACL cannot name {LOG_TOPICS}: repeat the option for each entry of the setting "
+            "log.topics, such as logs and 'logs.*'"
         )
     if kind == "TOPIC" and not _TOPIC_NAME.fullmatch(name):
         raise UsageError(

@@ -113,7 +113,7 @@ class MetadataServicer:
         them."""
         for name in names:
             if image.topic(name) is None:
-                image = await auto_create(self._plane, name, caller)
+                image = await auto_create(self._plane, name, caller, self._config.log_topics)
         return image
 
     async def open_request_session(

@@ -14,11 +14,12 @@ from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.serving.listener_addresses import version_problem
-from millstream_server.cluster.topic_lookup import auto_create, find_topic
+from millstream_server.cluster.topic_lookup import auto_create, find_topic, sends_logs
 from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.protocol.encoding.api import Api
@@ -68,10 +69,9 @@ class Discovery:
         plane: MetadataPlane,
         images: FreshImages,
         dead_nodes: DeadNodes,
-        *,
-        auto_create_topics: bool,
+        config: ClusterConfig,
     ) -> None:
-        self._auto_create_topics = auto_create_topics
+        self._config = config
         self._plane = plane
         self._images = images
         self._kept: dict[_RequestKey, bytes] = {}
@@ -191,13 +191,15 @@ class Discovery:
             and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             and name not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
         ]
-        names = []
+        logs: list[str] = []
+        others: list[str] = []
         for name in creatable:
+            is_log = sends_logs(call.caller, name, self._config.log_topics)
             if call.caller.access.denial(TOPIC, name, Operation.CREATE) is None:
-                names.append(name)
-            elif self._auto_create_topics:  # otherwise, the permission would not help
+                (logs if is_log else others).append(name)
+            elif is_log or self._config.auto_create_topics:  # otherwise, CREATE would not help
                 errors[name] = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-        if names:
+        for names in filter(None, (logs, others)):
             errors.update(dict.fromkeys(names, await self._create(names, call)))
         return errors
 
@@ -212,7 +214,7 @@ class Discovery:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CREATING_S):
                     for name in names:
-                        await auto_create(self._plane, name, call.caller)
+                        await auto_create(self._plane, name, call.caller, self._config.log_topics)
         except ServiceError as error:
             if error.reason == Reason.UNKNOWN_TOPIC or error.reason.startswith("INVALID_"):
                 return error.reason.kafka_code

@@ -55,7 +55,7 @@ def admin_routes(
 ) -> list[Route]:
     """Every node serves these requests, because clients treat every node as a broker."""
     changes = Changes(plane, images, config)
-    discovery = Discovery(plane, images, dead_nodes, auto_create_topics=config.auto_create_topics)
+    discovery = Discovery(plane, images, dead_nodes, config)
     topic_admin = Topics(changes, config.topic_configs, plane.retention)
     configs = Configs(images, changes, config, node_id, plane.retention)
     logs = Logs(plane, changes, config, broker)

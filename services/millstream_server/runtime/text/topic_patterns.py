@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 
+#: The name by which a search selects all log topics.
+LOG_TOPICS = "@logs"
 _LENGTH_MAX = 300
 _PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
 _RANGE = re.compile(r"(.)-(.)")
