@@ -271,6 +271,7 @@ class BrokerApp:
             routing,
             PartitionSearch(self.replicas, self._search_workers),
             self._peers.search_stub,
+            log_topics=config.log_topics,
             searches_max=config.searches_max,
             memory_bytes=config.search_memory_bytes,
             failover_ms=config.search_failover_ms,

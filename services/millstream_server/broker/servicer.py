@@ -25,7 +25,7 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.logs.queries.scope import ENTRIES_MAX
+from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
 from millstream_server.logs.queries.service import Searches
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
@@ -41,7 +41,6 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service, Stream
 from millstream_server.runtime.rpc.table import CallTable
-from millstream_server.runtime.text.topic_patterns import is_pattern
 
 
 def parse_produce_request(data: bytes) -> tuple[int, Any]:
@@ -173,8 +172,8 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
 def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
-    named = topics(entry for entry in request.topics if not is_pattern(entry))
-    return [*named, ANY_TOPIC] if any(map(is_pattern, request.topics)) else named
+    named = topics(filter(names_topic, request.topics))
+    return named if all(map(names_topic, request.topics)) else [*named, ANY_TOPIC]
 
 
 def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str, Any]:

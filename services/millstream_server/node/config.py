@@ -23,6 +23,7 @@ from millstream_server.runtime.network.addresses import (
 )
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
+from millstream_server.runtime.text.log_topics import check_patterns
 from millstream_server.runtime.web.cors import checked_origin
 from millstream_server.security.config import AuthorizationMode
 
@@ -267,6 +268,19 @@ class NodeConfig(BaseModel):
 
     auto_create_topics_enable: bool = _key(
         "auto.create.topics.enable", False, "Create missing topics when clients write to them."
+    )
+    auto_create_log_topics_enable: bool = _key(
+        "auto.create.log.topics.enable",
+        True,
+        "Create missing log topics when clients write to them, even if other topics are not "
+        "created. If you set auto.create.topics.enable, its value becomes the default.",
+    )
+    log_topics: tuple[str, ...] = _key(
+        "log.topics",
+        _BROKER_DEFAULTS.log_topics.patterns,
+        "The log topics, which a search selects as `@logs`: names and glob patterns, separated by "
+        "commas. The configured OTLP and syslog topics are added, unless they consist only of "
+        "placeholders. Set the same value on every node.",
     )
     num_partitions: int = _key(
         "num.partitions", 1, "Default number of partitions of a new topic.", ge=1, le=10_000
@@ -542,6 +556,7 @@ class NodeConfig(BaseModel):
     @field_validator(
         "process_roles",
         "controller_quorum_voters",
+        "log_topics",
         "cors_allowed_origins",
         "console_origins",
         mode="before",
@@ -558,6 +573,14 @@ class NodeConfig(BaseModel):
         for key in values.keys() - {field.alias for field in cls.model_fields.values()}:
             split_override_key(key)
         return values
+
+    @model_validator(mode="before")
+    @classmethod
+    def _inherit_auto_creation(cls, values: Mapping[str, Any]) -> Mapping[str, Any]:
+        """An operator who turned automatic creation off meant that for all topics."""
+        if "auto.create.topics.enable" not in values:
+            return values
+        return {"auto.create.log.topics.enable": values["auto.create.topics.enable"], **values}
 
     @field_validator(*_LISTS_OF_LISTENERS, "jwt_audience", mode="before")
     @classmethod
@@ -594,6 +617,7 @@ class NodeConfig(BaseModel):
                 raise ValueError(f"{principal!r} is not User:NAME; separate principals with ;")
         return value
 
+    _check_log_topics = field_validator("log_topics")(check_patterns)
     _check_mapping_rules = field_validator("tls_principal_mapping_rules")(check_rules)
     _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)

@@ -12,11 +12,13 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
+from millstream_server.logs.ingestion.templates import patterns_of
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener
 from millstream_server.runtime.network.tls import TlsFiles
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
+from millstream_server.runtime.text.log_topics import LogTopics
 from millstream_server.runtime.web.console_origins import ConsoleOrigins
 from millstream_server.security.config import JwtConfig, SecurityConfig
 from millstream_server.storage.compaction.newest_keys import ENTRY_BYTES
@@ -120,6 +122,7 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
             offsets_topic_replication_factor=config.offsets_topic_replication_factor,
             offsets_topic_partition_count=config.offsets_topic_num_partitions,
             auto_create_topics=config.auto_create_topics_enable,
+            auto_create_log_topics=config.auto_create_log_topics_enable,
             topic_configs=topic_configs(config),
         ),
     )
@@ -151,15 +154,23 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         topic_configs=topic_configs(config),
         retention={name: retention[name] for name, role in SETTING_ROLES.items() if role in roles},
         auto_create_topics=config.auto_create_topics_enable,
+        log_topics=log_topics(config),
         node_settings=_node_settings(config),
         data_dir=config.data_dir,
     )
 
 
+def log_topics(config: NodeConfig) -> LogTopics:
+    """The log topics, including those that the node's own receivers write to."""
+    patterns = [*config.log_topics, *patterns_of(config.otlp_logs_topic)]
+    return LogTopics(tuple(dict.fromkeys(patterns)), config.auto_create_log_topics_enable)
+
+
 def _node_settings(config: NodeConfig) -> dict[str, NodeSetting]:
+    values = {**dict(config), "log_topics": ",".join(config.log_topics)}
     return {
         key.alias: NodeSetting(
-            getattr(config, name), name not in config.model_fields_set, key.description or ""
+            values[name], name not in config.model_fields_set, key.description or ""
         )
         for name, key in NodeConfig.model_fields.items()
         if key.alias and key.alias.startswith(_SHOWN_KEYS)
@@ -173,6 +184,7 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         auto_create_topics=config.auto_create_topics_enable,
         request_bytes_max=config.request_max_bytes,
         topic_defaults=topic_configs(config),
+        log_topics=log_topics(config),
         replica_lag_time_ms_max=config.replica_lag_time_max_ms,
         retention_interval_ms=config.log_retention_check_interval_ms,
         scrub_interval_ms=max(1000, config.log_scrub_interval_ms)

@@ -31,6 +31,7 @@ _PATH = "/millstream.v1.SearchService/Search"
 # A broker responds every 5 s, but at the start it may wait for about 12 s for a partition's leader.
 _SILENCE_S = 20.0
 _NO_DEADLINE_MS = 1 << 62
+_LOG_TOPICS = "@logs"
 
 
 class SearchStream:
@@ -163,15 +164,25 @@ class SearchStream:
         if isinstance(error, InvalidRequestError) and "position" in error.details:
             return QuerySyntaxError(error.message, details=error.details)
         if isinstance(error, UnsupportedError):
-            # During a rolling upgrade, another broker may have the RPC. A bootstrap address may
-            # also belong to a node without the broker role.
-            self._unsupported.add(self._address)
-            error = UnsupportedError(
-                f"{self._address} cannot search: searching requires a broker of version 0.3.0 or "
-                f"later ({error.message})"
+            return self._unsupported_error(
+                "cannot search: searching requires a broker of version 0.3.0 or later "
+                f"({error.message})"
             )
-            brokers = self._client.cluster.brokers()
-            error.retriable = any(node.address not in self._unsupported for node in brokers)
+        # Version 0.3.0 takes the name for a topic, which is either missing or forbidden.
+        if _LOG_TOPICS in (error.details.get("topic"), error.details.get("resource")):
+            return self._unsupported_error(
+                f"cannot search {_LOG_TOPICS}, which requires a broker newer than version 0.3.0: "
+                "upgrade it, or name the topics, such as 'logs.*'"
+            )
+        return error
+
+    def _unsupported_error(self, problem: str) -> UnsupportedError:
+        """Return an error that is retriable until every broker was tried. During a rolling upgrade,
+        another broker may be newer, and a bootstrap address need not belong to a broker."""
+        self._unsupported.add(self._address)
+        error = UnsupportedError(f"{self._address} {problem}")
+        brokers = self._client.cluster.brokers()
+        error.retriable = any(node.address not in self._unsupported for node in brokers)
         return error
 
 

@@ -106,9 +106,9 @@ def search(
     The exit code is 0 if there are hits, and 1 if there are none. It is 2 after an error, or if a
     partition could not be searched. For example:
 
-        millstream search 'logs.*' --since 1h 'service=shop level>=error'
-        millstream search 'logs.*' request_id=7f3a --context 5
-        millstream search 'logs.*' level=error --count-by service --every 1h
+        millstream search @logs --since 1h 'service=shop level>=error'
+        millstream search @logs request_id=7f3a --context 5
+        millstream search @logs level=error --count-by service --every 1h
     """
     from millstream_server.cli.logs.hints import hints_after
     from millstream_server.cli.logs.session import open_session

@@ -61,7 +61,7 @@ def tail(
     Queries and times are the same as for `millstream search`. A pattern also selects topics that
     are created later. The command runs until you stop it with Ctrl-C. For example:
 
-        millstream tail 'logs.*' 'level>=warning'
+        millstream tail @logs 'level>=warning'
     """
     from millstream_server.cli.logs import following
     from millstream_server.cli.logs.session import open_session

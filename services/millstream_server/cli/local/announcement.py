@@ -17,7 +17,7 @@ from millstream_server.runtime.network.addresses import own_address, split_addre
 DEFAULT_ADDRESS = "127.0.0.1:9092"
 # A new cluster rejects users, tokens and ACLs until it has raised its metadata version.
 VERSION_WAIT_S = 20.0
-_SAMPLE_QUERY = "'logs.*' --since 1h 'service=shop level>=error'"
+_SAMPLE_QUERY = "@logs --since 1h 'service=shop level>=error'"
 
 
 class Announcement:
@@ -135,7 +135,7 @@ class Announcement:
                 *([f"millstream search {_SAMPLE_QUERY}"] if has_sample else []),
             ],
             "To create a TOKEN for an application:": [
-                "millstream token create shipper --write 'logs.*' --write otlp-logs"
+                "millstream token create shipper --write logs --write 'logs.*' --write otlp-logs"
             ],
         }
         if self.kafka_address:

@@ -16,7 +16,8 @@ Topics = Annotated[
     str,
     typer.Argument(
         metavar="TOPICS",
-        help="Topic names or patterns such as `'logs.*'`, separated by commas.",
+        help="`@logs` for all log topics, or topic names and patterns such as `'logs.*'`, "
+        "separated by commas.",
         autocompletion=complete_topic,
     ),
 ]
@@ -42,7 +43,7 @@ def topics_of(argument: str) -> list[str]:
     if not entries or any(map(_QUERY_SIGN.search, entries)):
         raise UsageError(
             f"{argument!r} is not a topic: the first argument names the topics, and the query "
-            "follows it; '*' selects all topics"
+            "follows it; '*' selects all topics, and @logs the log topics"
         )
     return entries
 

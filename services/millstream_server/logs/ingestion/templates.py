@@ -19,6 +19,13 @@ def topic_of(template: str, attributes: Mapping[str, bytes | None]) -> str:
     return _ATTRIBUTE.sub(part, template.encode()).decode()
 
 
+def patterns_of(*templates: str) -> list[str]:
+    """Return glob patterns for the topics that templates expand to. A template without a fixed word
+    gets none, because its pattern would also match unrelated topics."""
+    patterns = (_ATTRIBUTE.sub(b"*", template.encode()).decode() for template in templates)
+    return [pattern for pattern in patterns if pattern.strip("*._-")]
+
+
 def key_of(template: str, attributes: Mapping[str, bytes | None]) -> bytes | None:
     """Return the key for a resource's records. A missing attribute expands to nothing."""
     key = _ATTRIBUTE.sub(lambda found: attributes.get(found[1].decode()) or b"", template.encode())

@@ -10,6 +10,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as pb_grpc
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.text.log_topics import LogTopics
 
 
 class Routing(Protocol):
@@ -50,6 +51,7 @@ class SearchContext(Struct, frozen=True):
     local: LocalPartitions
     # Returns the stub of the broker with a node id. Raises ServiceError.
     stub: Callable[[Image, int], "pb_grpc.PartitionSearchServiceAsyncStub"]
+    log_topics: LogTopics
     searches_max: int
     memory_bytes: int
     failover_ms: int

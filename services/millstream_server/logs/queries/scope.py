@@ -1,23 +1,32 @@
-"""Selects the topics of a search by name or glob pattern. No I/O."""
+"""Selects the topics of a search by name, by glob pattern or as ``@logs``. No I/O."""
 
 from collections.abc import Sequence
 from typing import Any
 
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.runtime.rpc.access import TOPIC, UNRESTRICTED, Access
-from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.runtime.text.topic_patterns import LOG_TOPICS, is_pattern, regular_expression
 
 ENTRIES_MAX = 1000
 _PATTERNS_MAX = 64
 
 
+def names_topic(entry: str) -> bool:
+    """True if an entry names one topic, instead of selecting any number of them."""
+    return entry != LOG_TOPICS and not is_pattern(entry)
+
+
 class Scope:
     """Topic names and patterns."""
 
-    def __init__(self, entries: Sequence[str], access: Access = UNRESTRICTED) -> None:
-        """A pattern selects only the topics that ``access`` permits. Raises ServiceError
-        INVALID_REQUEST."""
+    def __init__(
+        self, entries: Sequence[str], log_topics: LogTopics, access: Access = UNRESTRICTED
+    ) -> None:
+        """Patterns and ``@logs`` select only the topics that ``access`` permits. Raises
+        ServiceError INVALID_REQUEST."""
         self._access = access
         patterns = list(filter(is_pattern, entries[:ENTRIES_MAX]))
         if not entries:
@@ -25,13 +34,15 @@ class Scope:
         if len(entries) > ENTRIES_MAX or len(patterns) > _PATTERNS_MAX:
             raise _invalid(f"at most {ENTRIES_MAX} entries, of which {_PATTERNS_MAX} are patterns")
         self._patterns = {pattern: _compile(pattern) for pattern in patterns}
-        self._any_pattern = _compile(*patterns)
-        self._names = set(entries).difference(patterns)
+        self._has_logs = LOG_TOPICS in entries
+        self._log_patterns = log_topics.patterns if self._has_logs else ()
+        self._any_pattern = _compile(*patterns, *self._log_patterns)
+        self._names = set(filter(names_topic, entries))
 
     @property
     def has_patterns(self) -> bool:
-        """True if any entry is a pattern."""
-        return bool(self._patterns)
+        """True if any entry is a pattern or ``@logs``."""
+        return bool(self._patterns) or self._has_logs
 
     def skips(self, name: str) -> bool:
         """True if no entry names this topic, and the caller may not read it. The result does not
@@ -65,6 +76,22 @@ class Scope:
                     {"topic": text, "principal": principal},
                 )
             raise ServiceError(Reason.UNKNOWN_TOPIC, f"no topic matches {text!r}", {"topic": text})
+
+    def hints(self, image: Image, principal: str) -> list[Hint]:
+        """Return a hint if ``@logs`` selects no topic. That is normal in a new cluster, whereas a
+        pattern without a match is probably a typo."""
+        if not self._has_logs:
+            return []
+        pattern = _compile(*self._log_patterns)
+        if any(self._matches(pattern, topic) for topic in image.topics.values()):
+            return []
+        readable = f" that {principal} may read" if self._access.enforced else ""
+        listed = ", ".join(self._log_patterns) or "nothing"
+        text = (
+            f"There is no log topic{readable} yet. {LOG_TOPICS} stands for {listed} "
+            "(the setting log.topics)."
+        )
+        return [Hint(text, is_negated=False)]
 
     def _matches(self, pattern: Any, topic: TopicState) -> bool:
         return (

@@ -47,10 +47,11 @@ class Searches:
             )
         self._running += 1
         try:
-            scope = Scope(request.topics, caller.access)
+            scope = Scope(request.topics, context.log_topics, caller.access)
             hints = check_query(request.query)
             position = starting_position(request, context.clock.wall_ms())
             await self._select_topics(request, scope, position, caller)
+            hints += scope.hints(self._routing.image, principal_text(caller.principal))
             leaders = Leaders(context, caller)
             search = Search(context, leaders, self._memory, request, scope, position, hints)
             async with contextlib.aclosing(search.responses()) as responses:
