@@ -24,13 +24,16 @@ from millstream_server.logs.queries.language.terms import (
     ComparesLevel,
     Comparison,
     Equals,
+    EqualsAbbreviated,
     Exists,
     MatchesPattern,
+    MatchesWildcards,
     Not,
     Term,
     Words,
     number_in,
 )
+from millstream_server.logs.queries.language.values import is_abbreviated
 
 _QUERY_LENGTH_MAX = 8192
 _TERMS_MAX = 200
@@ -194,7 +197,9 @@ class _Parser:
             if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
                 hint = hint or foreign_syntax.hint_about_level(pieces[0])
             self._hint(hint)
-        return Equals(field, pieces)
+        if len(pieces) > 1:
+            return MatchesWildcards(field, pieces)
+        return (EqualsAbbreviated if is_abbreviated(pieces[0]) else Equals)(field, pieces[0])
 
     def _comparison(self, field: Field, compare: Comparison) -> Term:
         start = self._at

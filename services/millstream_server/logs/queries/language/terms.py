@@ -3,11 +3,21 @@
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.folding import fold
 from millstream_server.logs.line.levels import LEVEL, LEVELS, SEVERITY_RANKS, line_rank
+from millstream_server.logs.queries.language.values import digest, normalized
+
+Kind = Literal["exists", "text", "number", "time", "level"]
+
+
+class Condition(NamedTuple):
+    """A field that a query names, and the kind of value that the query needs in it."""
+
+    field: Field
+    kind: Kind
 
 
 class Severities(NamedTuple):
@@ -22,7 +32,6 @@ Required = Sequence[Sequence[str | Severities]]
 Comparison = Callable[[Any, Any], bool]
 
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
-_DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
 _INTEGER_DIGITS_MAX = 40
 # The plain characters at the start of a regular expression, unless the last one is optional.
 _PLAIN_START = re.compile(r"\^?((?:[\w :=,@/-](?![*?{]))*)", re.ASCII)
@@ -40,6 +49,9 @@ class Term(Protocol):
 
     def required(self) -> Required:
         """Return the texts that a matching record must contain."""
+
+    def conditions(self) -> Iterator[Condition]:
+        """Yield the conditions on fields, including the negated ones."""
 
 
 class Words:
@@ -62,9 +74,14 @@ class Words:
     def required(self) -> Required:
         return [[piece] for piece in self._pieces]
 
+    def conditions(self) -> Iterator[Condition]:
+        return iter(())
+
 
 class _FieldTerm:
     """A term that only a record with the field can match."""
+
+    _kind: Kind = "text"
 
     def __init__(self, field: Field) -> None:
         self._field = field
@@ -77,6 +94,9 @@ class _FieldTerm:
             return ()
         names = self._field.stored_names
         return [*self._in_value(), *([names] if names else [])]
+
+    def conditions(self) -> Iterator[Condition]:
+        yield Condition(self._field, self._kind)
 
 
 class _ValueTerm(_FieldTerm, ABC):
@@ -95,6 +115,8 @@ class _ValueTerm(_FieldTerm, ABC):
 class Exists(_FieldTerm):
     """``field=*``"""
 
+    _kind = "exists"
+
     def matches(self, line: Line) -> bool:
         return self._field.exists(line)
 
@@ -103,18 +125,39 @@ class Exists(_FieldTerm):
 
 
 class Equals(_ValueTerm):
+    """``field=value``"""
+
+    def __init__(self, field: Field, value: str) -> None:
+        super().__init__(field)
+        self._value = normalized(value)
+
+    def _accepts(self, text: str) -> bool:
+        return normalized(text) == self._value
+
+    def _in_value(self) -> Required:
+        return [[self._value]]
+
+
+class EqualsAbbreviated(_ValueTerm):
+    """``field="start…[digest]…end"``, which is how a count names a long value."""
+
+    def __init__(self, field: Field, abbreviation: str) -> None:
+        super().__init__(field)
+        self._digest = digest(abbreviation)
+
+    def _accepts(self, text: str) -> bool:
+        return digest(text) == self._digest
+
+
+class MatchesWildcards(_ValueTerm):
     """``field=value``, with a wildcard between the pieces of the value."""
 
     def __init__(self, field: Field, pieces: Sequence[str]) -> None:
         super().__init__(field)
         self._pieces = [fold(piece) for piece in pieces]
-        if len(pieces) == 1:
-            self._pieces = [_without_trailing_zeros(self._pieces[0])]
 
     def _accepts(self, text: str) -> bool:
         text = fold(text)
-        if len(self._pieces) == 1:
-            return _without_trailing_zeros(text) == self._pieces[0]
         first, *middle, last = self._pieces
         if len(text) < len(first) + len(last) or not text.startswith(first):
             return False
@@ -132,6 +175,7 @@ class Compares(_ValueTerm):
         self._compare = compare
         self._text = fold(value)
         self._number = number_in(value)
+        self._kind = "text" if self._number is None else "number"
 
     def _accepts(self, text: str) -> bool:
         if self._number is None:
@@ -142,6 +186,8 @@ class Compares(_ValueTerm):
 
 class ComparesLevel(_FieldTerm):
     """``level>=warning`` and its relatives, including ``level=warning``."""
+
+    _kind = "level"
 
     def __init__(self, field: Field, compare: Comparison, rank: int) -> None:
         super().__init__(field)
@@ -213,12 +259,21 @@ class Not:
     def required(self) -> Required:
         return ()
 
+    def conditions(self) -> Iterator[Condition]:
+        return self._term.conditions()
 
-class AllOf:
-    """``term AND term``"""
 
+class _Combination:
     def __init__(self, terms: Sequence[Term]) -> None:
         self._terms = terms
+
+    def conditions(self) -> Iterator[Condition]:
+        for term in self._terms:
+            yield from term.conditions()
+
+
+class AllOf(_Combination):
+    """``term AND term``"""
 
     def matches(self, line: Line) -> bool:
         return all(term.matches(line) for term in self._terms)
@@ -231,11 +286,8 @@ class AllOf:
         return [texts for term in self._terms for texts in term.required()]
 
 
-class AnyOf:
+class AnyOf(_Combination):
     """``term OR term``"""
-
-    def __init__(self, terms: Sequence[Term]) -> None:
-        self._terms = terms
 
     def matches(self, line: Line) -> bool:
         return any(term.matches(line) for term in self._terms)
@@ -257,12 +309,6 @@ def number_in(text: str) -> int | float | None:
     if found is None:
         return None
     return float(text) if found.lastindex or len(text) > _INTEGER_DIGITS_MAX else int(text)
-
-
-def _without_trailing_zeros(text: str) -> str:
-    if text.endswith("0") and _DECIMAL.fullmatch(text):
-        return text.rstrip("0").removesuffix(".")
-    return text
 
 
 def _contains(text: str, pieces: Sequence[str]) -> bool:
