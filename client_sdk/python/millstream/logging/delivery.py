@@ -149,10 +149,9 @@ class Delivery:
             send = self._producer.send
             while self._unsent:
                 index, line = self._unsent[0]
+                value, key, timestamp_ms, headers = line
                 try:
-                    receipt = send(
-                        self._topic, line.value, line.key or None, timestamp_ms=line.timestamp_ms
-                    )
+                    receipt = send(self._topic, value, key or None, headers, None, timestamp_ms)
                 except (RecordTooLargeError, InvalidRequestError) as error:
                     self._unsent.popleft()
                     if (retry := self._line_to_retry(line, error)) is not None:
@@ -169,11 +168,14 @@ class Delivery:
         deadline_s = Real.monotonic() + _RECEIPT_WAIT_S
         while self._sent:
             index, line, receipt = self._sent[0]
-            try:
-                error = receipt.exception(max(0.0, deadline_s - Real.monotonic()))
-            except TimedOutError as late:
-                self.error = late
-                return
+            batch, place = receipt
+            if not batch.done:
+                try:
+                    receipt.exception(max(0.0, deadline_s - Real.monotonic()))
+                except TimedOutError as late:
+                    self.error = late
+                    return
+            error = batch.error_of(place)
             self._sent.popleft()
             if error is not None and (retry := self._line_to_retry(line, error)) is not None:
                 self._retries.append((index, retry))
@@ -184,6 +186,7 @@ class Delivery:
             # The topic's max.message.bytes is unknown here, so halve the line until it fits.
             value = shorten(line.value, max(_SHORTENED_BYTES_MIN, len(line.value) // 2))
             if len(value) < len(line.value):
+                self._problems.note("shortened", f"shortened a log line: {error}")
                 return line._replace(value=value)
         elif not isinstance(error, InvalidRequestError | CorruptBatchError):
             self.error = error

@@ -4,6 +4,8 @@ import json
 from dataclasses import dataclass
 from typing import Self
 
+_VERSION_WITH_HEADERS = 2
+
 
 @dataclass(frozen=True, slots=True)
 class Destination:
@@ -19,16 +21,25 @@ class Destination:
         """True for the same topic and at least one common address, so brokers can be added."""
         return self.topic == other.topic and bool(self._addresses() & other._addresses())
 
-    def to_json(self) -> bytes:
-        """Encode the destination for the marker file of a spool folder."""
+    def to_json(self, *, has_headers: bool) -> bytes:
+        """Encode the destination for the marker file of a spool folder.
+
+        Release 0.3.0 cannot read lines with headers. It does not recognize the marker of a folder
+        that has them, and so leaves that folder alone.
+        """
         fields = {"topic": self.topic, "bootstrap_servers": self.bootstrap_servers}
-        return json.dumps(fields).encode() + b"\n"
+        marker = (
+            {"version": _VERSION_WITH_HEADERS, "destination": fields} if has_headers else fields
+        )
+        return json.dumps(marker).encode() + b"\n"
 
     @classmethod
     def from_json(cls, data: bytes) -> Self | None:
         """Decode a marker file. Returns None if it is not one."""
         try:
             fields = json.loads(data)
+            if "version" in fields and fields["version"] == _VERSION_WITH_HEADERS:
+                fields = fields["destination"]
             return cls(str(fields["topic"]), tuple(map(str, fields["bootstrap_servers"])))
         except (ValueError, KeyError, TypeError):
             return None

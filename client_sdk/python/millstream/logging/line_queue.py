@@ -6,7 +6,7 @@ its disk fails. A line waits in memory only behind the spooled lines, which pres
 
 import threading
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from millstream.logging.line import Line
@@ -62,6 +62,25 @@ class LineQueue:
                 self._waiting.append(line)
                 self.accepted += 1
             return True
+
+    def offer(self, lines: Sequence[Line]) -> int:
+        """Add the first lines, and return their number, which is zero if there is no space. The
+        caller keeps the others. A signal handler must not call this."""
+        with self._lock:
+            if self._sealed:
+                return 0
+            self._spool_waiting_lines()
+            count = 0 if self._waiting or self._spool is None else self._spool.append_many(lines)
+            self._spooled += count
+            if not count:
+                for line in lines:  # The last one may exceed the limit, so that any line fits.
+                    if self._added_bytes - self._confirmed_bytes >= self._memory_bytes:
+                        break
+                    self._added_bytes += len(line.value)
+                    self._waiting.append(line)
+                    count += 1
+            self.accepted += count
+            return count
 
     def take(self) -> list[Line] | None:
         """Return the oldest lines, or None if the caller must try again.

@@ -3,7 +3,7 @@
 import logging
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from millstream._client.clock import Real
@@ -26,7 +26,9 @@ class ProblemReporter:
     A log call must not report them itself, because it would call other handlers from inside one.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, warn: Callable[[str], None] | None = None) -> None:
+        """If ``warn`` is given, it receives the problems instead of ``logging`` and stderr."""
+        self._warn = warn
         self._pending: dict[str, str] = {}
         self._repeat_at_s: dict[str, float] = {}
         self._unresolved: set[str] = set()
@@ -46,14 +48,22 @@ class ProblemReporter:
             self._pending[f"{kind} resolved"] = text
 
     def report(self) -> None:
-        """Log the noted problems for the other handlers, and make sure that they reach stderr."""
+        """Report the noted problems."""
         for kind in tuple(self._pending):
-            text = self._pending.pop(kind)
-            if not (_log.isEnabledFor(logging.WARNING) and any(map(_prints_warnings, _handlers()))):
-                write_to_stderr(text)
-            with suppress(Exception):  # another handler's failure must not stop this one
-                if _log.hasHandlers():
-                    _log.warning("%s", text)
+            (self._warn or _log_warning)(self._pending.pop(kind))
+
+    def report_at_exit(self, text: str) -> None:
+        """Report a problem when the other handlers may already be closed."""
+        (self._warn or write_to_stderr)(text)
+
+
+def _log_warning(text: str) -> None:
+    """Log a problem for the other handlers, and make sure that it reaches stderr."""
+    if not (_log.isEnabledFor(logging.WARNING) and any(map(_prints_warnings, _handlers()))):
+        write_to_stderr(text)
+    with suppress(Exception):  # another handler's failure must not stop this one
+        if _log.hasHandlers():
+            _log.warning("%s", text)
 
 
 def write_to_stderr(text: str) -> None:

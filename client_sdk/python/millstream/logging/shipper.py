@@ -3,7 +3,7 @@
 import logging
 import os
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -13,12 +13,12 @@ from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._client.retry import DENIAL_PAUSE_MS, is_denial
-from millstream._errors import UnavailableError
+from millstream._errors import MillstreamError, UnavailableError
 from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
-from millstream.logging.problem_reporter import ProblemReporter, write_to_stderr
+from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.spool import Spool
 
 _RETRY_S = 0.25
@@ -31,7 +31,7 @@ _STALL_S = 3.0
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ShipperConfig:
-    """The handler's arguments that concern the shipper."""
+    """The settings of a shipper."""
 
     destination: Destination
     key: bytes
@@ -67,15 +67,16 @@ class _Flush(NamedTuple):
 
 
 class Shipper:
-    """Ships the lines of one handler in one process. Any thread may call the public methods.
+    """Ships the lines of one handler in one process, or of the pipes of ``millstream ship``.
 
-    No method waits without a time limit, except ``put`` for another thread's write to the spool.
+    Any thread may call the public methods. None waits without a time limit, except ``put`` and
+    ``offer`` for another thread's write to the spool.
     """
 
-    def __init__(self, config: ShipperConfig) -> None:
+    def __init__(self, config: ShipperConfig, problems: ProblemReporter | None = None) -> None:
         self._config = config
         self._pid = os.getpid()
-        self._problems = ProblemReporter()
+        self._problems = problems or ProblemReporter()
         self._spool = config.new_spool(self._problems)
         self._queue = LineQueue(config.memory_bytes, self._spool)
         self._delivery = Delivery(config.destination.topic, config.producer_options, self._problems)
@@ -101,6 +102,23 @@ class Shipper:
         self._announcing = 0
         self._notice_after: int | None = None
         self._rejected_before_notice = 0
+        #: The lines that were acknowledged or rejected, including those of exited processes.
+        self.settled = 0
+
+    @property
+    def error(self) -> MillstreamError | None:
+        """The reason why the oldest lines are not delivered yet."""
+        return self._delivery.cause
+
+    @property
+    def rejected(self) -> int:
+        """The number of lines that the topic has rejected for good."""
+        return self._delivery.rejected
+
+    @property
+    def spool(self) -> Spool | None:
+        """The spool, if one is configured."""
+        return self._spool
 
     @property
     def in_memory(self) -> int:
@@ -122,6 +140,13 @@ class Shipper:
             return False
         self._wake()
         return True
+
+    def offer(self, lines: Sequence[Line]) -> int:
+        """Ship the first lines, and return their number. Unlike ``put``, this drops no line: it
+        returns zero if there is no space."""
+        count = self._queue.offer(lines)
+        self._wake()
+        return count
 
     def finds_abandoned_lines(self) -> bool:
         """True if an exited process has left lines in the spool. Call this before other methods."""
@@ -281,6 +306,7 @@ class Shipper:
 
     def _confirm(self, count: int) -> None:
         if not self._announcing:
+            self.settled += count
             self._queue.confirm(count)
             return
         self._announced += self._announcing
@@ -332,9 +358,11 @@ class Shipper:
         reason = "" if error is None else f" ({self._config.destination}: {error})"
         self._queue.save()
         if self._spool is not None and self._spool.close():
-            write_to_stderr(f"undelivered log lines remain in {self._spool.directory}{reason}")
+            self._problems.report_at_exit(
+                f"undelivered log lines remain in {self._spool.directory}{reason}"
+            )
         if lost := self.in_memory + self._unannounced():
-            write_to_stderr(f"log lines that were not delivered: {lost}{reason}")
+            self._problems.report_at_exit(f"log lines that were not delivered: {lost}{reason}")
         self._problems.report()
         self._delivery.close()
         self._is_finished = True

@@ -7,6 +7,7 @@ folders that exited processes left for the same topic and cluster, and sends tho
 import os
 import time
 from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -40,7 +41,7 @@ class Spool:
     ) -> None:
         self.directory = directory
         self._destination = destination
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
         # The newest file is never deleted, even once delivered, so it must be small relative to the
         # spool.
         self._file_bytes = min(_FILE_BYTES, bytes_max // 8)
@@ -56,6 +57,8 @@ class Spool:
         self._adopted: SpoolFolder | None = None
         self._reading: SpoolFolder | None = None
         self._stranded: set[Path] = set()
+        #: The number of places at which corrupt or deleted lines were skipped.
+        self.gaps = 0
 
     @property
     def has_abandoned_lines(self) -> bool:
@@ -64,16 +67,39 @@ class Spool:
 
     def append(self, line: Line) -> bool:
         """Write a line. Returns False if the spool is full or the disk fails."""
-        entry = encode_entry(line)
-        used = self._abandoned_bytes + sum(folder.size for folder in tuple(self._own))
-        if used + len(entry) > self._bytes_max or Real.monotonic() < self._write_at_s:
+        return self._write(encode_entry(line), has_headers=bool(line.headers))
+
+    def append_many(self, lines: Sequence[Line]) -> int:
+        """Write the first lines with one system call, and return their number. It is zero if the
+        spool is full or the disk fails."""
+        free_bytes = self._free_bytes()
+        entries, size = [], 0
+        for entry in map(encode_entry, lines):
+            if size >= self._file_bytes or size + len(entry) > free_bytes:
+                break
+            entries.append(entry)
+            size += len(entry)
+        has_headers = any(line.headers for line in lines)
+        written = entries and self._write(b"".join(entries), has_headers=has_headers)
+        return len(entries) if written else 0
+
+    def _free_bytes(self) -> int:
+        own_bytes = sum(folder.size for folder in tuple(self._own))
+        return self.bytes_max - self._abandoned_bytes - own_bytes
+
+    def _write(self, entries: bytes, *, has_headers: bool) -> bool:
+        if len(entries) > self._free_bytes() or Real.monotonic() < self._write_at_s:
             return False
+        if has_headers and self._writing is not None and not self._writing.accepts_headers:
+            self._end_writing()
         folder = self._writing
         try:
             if folder is None:
-                folder = self._writing = SpoolFolder.create(self.directory, self._destination)
+                folder = self._writing = SpoolFolder.create(
+                    self.directory, self._destination, accepts_headers=has_headers
+                )
                 self._own.append(folder)
-            folder.append(entry, self._file_bytes)
+            folder.append(entries, self._file_bytes)
         except (OSError, ValueError) as error:  # ValueError: the reader has closed the folder
             self._end_writing()
             self._write_at_s = Real.monotonic() + _RETRY_S
@@ -160,7 +186,8 @@ class Spool:
             self._stranded.add(path)
             self._problems.note(
                 "stranded",
-                f"the lines in {path} are kept until a handler for {destination} is started",
+                f"the lines in {path} are kept until a handler for {destination} is started, "
+                "or `millstream ship` reads a pipe for it",
             )
         return False
 
@@ -193,6 +220,7 @@ class Spool:
             if folder is self._adopted:
                 self._count_abandoned_bytes()
             if folder.unreadable:
+                self.gaps += folder.unreadable
                 folder.unreadable = 0
                 self._problems.note("corrupt", f"skipped corrupt or deleted lines in {folder.path}")
 

@@ -88,6 +88,8 @@ class SpoolFolder:
         self.path = path
         # Entries that were skipped because they are corrupt, incomplete or unreadable.
         self.unreadable = 0
+        # True if lines with headers may be appended.
+        self.accepts_headers = False
         self._numbers: deque[int] = deque()
         # The size of the files is the difference of the next two counters. The appending thread
         # changes the first, and the reading thread changes the second.
@@ -106,7 +108,7 @@ class SpoolFolder:
         watch_forks(self)
 
     @classmethod
-    def create(cls, parent: Path, destination: Destination) -> Self:
+    def create(cls, parent: Path, destination: Destination, *, accepts_headers: bool) -> Self:
         """Create a folder to which this process appends."""
         path = parent / f"{os.getpid()}-{uuid4().hex[:8]}"
         # Log lines may be confidential. Accounts can still share a spool through their group.
@@ -119,6 +121,7 @@ class SpoolFolder:
         try:
             # Lock it first: other processes adopt a marked folder that is not locked.
             _try_lock(folder._lock)
+            folder.accepts_headers = accepts_headers
             folder._mark(destination)
         except OSError:
             folder.remove()
@@ -239,7 +242,7 @@ class SpoolFolder:
             self.path.rmdir()
 
     def _mark(self, destination: Destination) -> None:
-        data = destination.to_json()
+        data = destination.to_json(has_headers=self.accepts_headers)
         with _open(self.path / _MARKER, "x") as marker:
             try:
                 while data:

@@ -26,6 +26,15 @@ MARKED_FOLDER = {
     "millstream-spool.json": b'{"topic": "logs", "bootstrap_servers": ["127.0.0.1:9092"]}\n',
     "delivered": b"\x00\xca\x9a;\x00\x00\x00\x00*\x00\x00\x00\x00\x00\x00\x00",
 }
+# Version 2 of the format.
+FOLDER_WITH_HEADERS = {
+    "lock": b"",
+    "millstream-spool.json": b'{"version": 2, "destination": '
+    b'{"topic": "logs", "bootstrap_servers": ["127.0.0.1:9092"]}}\n',
+    "1000000001.spool": b"6\x00\x00\x00\xb0\x0c\xa8\xa9\x02\xbc&\xa1\xa2\x01\x00\x00\xff\xff"
+    b'["host\\u00ff",[["service","caf\\u00c3\\u00a9"]]]\none\ntwo',
+}
+WITH_HEADERS = Line(b"one\ntwo", b"host\xff", 1798000000002, (("service", "café".encode()),))
 FIRST = Line(b'{"message": "first"}', b"host", 1798000000000)
 SECOND = Line(b'{"message": "second"}', b"host", 1798000000001)
 
@@ -198,3 +207,30 @@ def test_delivery_continues_if_the_spool_is_deleted_while_in_use(tmp_path):
         if number == 1:
             shutil.rmtree(tmp_path / "spool")
     spool.close()
+
+
+def test_a_stored_folder_with_headers_is_read(tmp_path):
+    (tmp_path / "7-0123abcd").mkdir()
+    for name, data in FOLDER_WITH_HEADERS.items():
+        (tmp_path / "7-0123abcd" / name).write_bytes(data)
+    assert _drain(tmp_path) == [WITH_HEADERS]
+
+
+def test_only_a_folder_with_headers_is_hidden_from_release_0_3(tmp_path):
+    _leave(tmp_path, [FIRST, WITH_HEADERS])
+    name = "millstream-spool.json"
+    markers = {path.read_bytes() for path in tmp_path.glob(f"*/{name}")}
+    assert markers == {MARKED_FOLDER[name], FOLDER_WITH_HEADERS[name]}
+    assert set(_drain(tmp_path)) == {FIRST, WITH_HEADERS}
+
+
+def test_offered_lines_wait_for_space_and_keep_their_order(tmp_path):
+    spool = _open(tmp_path, bytes_max=2_000)
+    queue = LineQueue(300, spool)
+    lines = [*_lines(*range(50)), Line(b"x" * 5_000, b"host", 1), *_lines(50)]
+    found = []
+    while queue.accepted < len(lines):
+        while queue.offer(lines[queue.accepted :]):
+            assert sum(path.stat().st_size for path in tmp_path.glob("*/*.spool")) <= 2_000
+        found += _take_all(queue)
+    assert (found, queue.dropped, spool.close()) == (lines, 0, False)
