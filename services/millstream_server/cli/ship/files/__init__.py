@@ -1,0 +1,1 @@
+"""Ships log files: finds them, follows their rotation, and remembers what was sent."""

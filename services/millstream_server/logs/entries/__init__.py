@@ -1,0 +1,1 @@
+"""Converts the bytes of a log file or stream to entries. Pure and incremental."""

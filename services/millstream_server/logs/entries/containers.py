@@ -1,0 +1,60 @@
+"""Takes the lines of containers out of their wrappers."""
+
+import re
+from collections.abc import Hashable
+from typing import NamedTuple
+
+from millstream_server.logs.line.layers import unwrap
+
+Headers = tuple[tuple[str, bytes], ...]
+_CRI = re.compile(r"[-+:.\dTZ]{20,40}+ std")
+_DOCKER_FIELDS = {"log", "stream", "time", "attrs"}
+_HEADERS_BYTES_MAX = 2048
+
+
+class Wrapped(NamedTuple):
+    """A line that a container wrote."""
+
+    # Lines of different streams may be interleaved, and are never joined.
+    stream: Hashable
+    text: str
+    # The prefix of `docker compose logs` or `kubectl logs`. An entry's first line keeps it.
+    prefix: str = ""
+    headers: Headers = ()
+    # True if the stream's next line continues the text.
+    is_partial: bool = False
+
+
+def container_line(text: str) -> Wrapped | None:
+    """Return the line inside a container's wrapper, or None if there is no such wrapper."""
+    if not (text.startswith(('{"log"', "[pod/")) or " |" in text or _CRI.match(text)):
+        return None
+    layer = unwrap(text)
+    if layer is None or layer.inner is None:
+        return None
+    name, fields, inner = layer.format.name, layer.fields, layer.inner
+    if name in ("compose", "kubectl") and text.endswith(inner):
+        prefix = text[: len(text) - len(inner)]
+        return Wrapped(prefix.rstrip(), inner, prefix)
+    stream = str(fields.get("stream", ""))
+    headers: Headers = (("stream", _encode(stream)),)
+    if name == "cri":
+        return Wrapped(stream, inner, "", headers, str(fields.get("logtag")).startswith("P"))
+    labels = fields.get("attrs", {})
+    # A wrapper with more information than headers can hold is stored as it is.
+    if name != "docker" or fields.keys() - _DOCKER_FIELDS or not isinstance(labels, dict):
+        return None
+    headers += tuple((_encode(key).decode(), _encode(str(value))) for key, value in labels.items())
+    if headers_bytes(headers) > _HEADERS_BYTES_MAX:
+        return None
+    is_partial = not inner.endswith("\n")
+    return Wrapped(stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial)
+
+
+def headers_bytes(headers: Headers) -> int:
+    """Return the bytes that headers add to a record."""
+    return sum(len(name.encode()) + len(value) for name, value in headers)
+
+
+def _encode(text: str) -> bytes:
+    return text.encode(errors="replace")

@@ -1,0 +1,187 @@
+"""Decides whether a line continues the entry before it.
+
+Joining too much is worse than joining too little, because an entry has only the level and the
+fields of its first line. So a line needs a positive sign, and a stack trace joins only a line that
+announces a problem.
+"""
+
+import re
+from enum import Enum, auto
+
+from millstream_server.logs.line.layers import recognize
+
+# The signs are near the start of a line. This limit keeps the time linear.
+_EXAMINED_CHARS = 200
+# An exception's message or a statement may have this many consecutive lines without any sign.
+_FREE_LINES_MAX = 20
+_COLOR = re.compile(r"\x1b\[[0-9;]{0,32}m")
+_LEVEL = re.compile(
+    r"\s*[\[<]?(?:TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|FATAL|CRITICAL|SEVERE)\b(?![.(_]| =)"
+)
+_STRUCTURED = re.compile(r"\s*(?:\{\s*\"|(?:level|lvl|time|ts|msg)=)")
+_LEADING_TIME = re.compile(r"\s?\[?\w")
+_ERROR = re.compile(r"(?i:\b(?:error|err|fatal|critical|crit|severe|fail)\b)|^[EF]\d{4} |Exception")
+_WARNING = re.compile(r"(?i:\b(?:warn|warning|wrn)\b)|^W\d{4} ")
+_PYTHON = re.compile(r"(?:  \+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
+_PYTHON_TOP_FRAME = re.compile(r'  File ".*, in (?:<module>|_run_module_as_main)$')
+_PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct")
+_PYTHON_EXCEPTION = re.compile(r"[\w.<>]+(?::|$)")
+_EXCEPTION = re.compile(
+    r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w$]*+(?::|$| [\[(])|Error: "
+)
+_UNCAUGHT = ("Exception in thread ", "Unhandled exception. ")
+_FRAME = re.compile(r'\s+(?:at |File "|\.\.\. \d)')
+_TRACE_PART = re.compile(
+    r"Caused by:|Suppressed: |\.\.\. \d+ (?:more|common)|at [\w$.<>/]+\(|--- End of "
+    r"|Stack trace:|#\d+ (?:/|\{main|\[internal)|stack backtrace:|note: run with "
+    r"|\[SQL: |\[parameters: |\(Background on this error|(?:DETAIL|HINT|CONTEXT|LINE \d+): "
+)
+_GO = ("panic: ", "fatal error: ", "SIGQUIT: ", "SIGSEGV: ")
+_GOROUTINE = re.compile(r"goroutine \d+ [^\[]*\[|runtime stack:")
+_GO_PART = re.compile(r"created by |\[signal |exit status \d|PC=|\.\.\.\w|[\w./-]++\S*\(.*\)$")
+_SQL = re.compile(
+    r"\b(?:SELECT|INSERT|UPDATE|DELETE FROM|WITH|CREATE|ALTER|select|insert into)\b"
+    r"|(?i:\b(?:sql|query|statement)\b|sqlalchemy)"
+)
+_CLAUSES = (
+    "SELECT|FROM|WHERE|(?:(?:LEFT|RIGHT|INNER|FULL|CROSS|OUTER) )*JOIN|(?:GROUP|ORDER) BY|HAVING"
+    "|LIMIT|OFFSET|UNION|VALUES|SET|AND|OR|ON|RETURNING|INSERT INTO|UPDATE|DELETE FROM|WITH"
+    "|(?:CREATE|ALTER|DROP) (?:TABLE|INDEX)"
+)
+_SQL_CLAUSE = re.compile(rf"(?:{_CLAUSES}|{_CLAUSES.lower()})\b|\)")
+_CLOSING = re.compile(r"[\])}]+[,;]?$")
+_SLOW_QUERY = "# Time: "
+
+
+class _Trace(Enum):
+    """The part of a stack trace that an entry's last line belongs to."""
+
+    NONE = auto()
+    PYTHON_FRAMES = auto()
+    # Between two chained Python tracebacks.
+    PYTHON_CHAIN = auto()
+    # After the line that names a Python exception.
+    PYTHON_END = auto()
+    # The message of a Java, .NET or JavaScript exception, which precedes its frames.
+    MESSAGE = auto()
+    GO = auto()
+
+
+class Joiner:
+    """Judges the non-blank lines that follow an entry's first line."""
+
+    def __init__(self, first: str, has_time: bool) -> None:
+        self._first = first
+        self._start = start = _start_of(first)
+        self._has_time = has_time
+        self._is_json = start.startswith("{") and first.rstrip().endswith("}")
+        self._previous = first
+        self._count = 1
+        self._free_lines = 0
+        self._trace = _Trace.NONE
+        if _PYTHON.search(start):
+            self._trace = _Trace.PYTHON_FRAMES
+        elif start.startswith(_GO) or _GOROUTINE.match(start):
+            self._trace = _Trace.GO
+        elif start.startswith(_UNCAUGHT):
+            self._trace = _Trace.MESSAGE
+
+    def accepts(self, text: str, has_time: bool) -> bool:
+        """Return True if the line continues the entry."""
+        if self._is_json or not self._continues(text, has_time):
+            return False
+        self._previous = text
+        self._count += 1
+        return True
+
+    def reveals_crash(self, text: str) -> bool:
+        """Return True if the line shows that the traceback which the previous line began is an
+        uncaught exception, and so does not belong to the warning before it."""
+        return (
+            self._count == 2
+            and bool(_PYTHON.match(self._previous) and _PYTHON_TOP_FRAME.match(text))
+            and not _ERROR.search(self._start)
+        )
+
+    def _continues(self, text: str, has_time: bool) -> bool:
+        start = _start_of(text)
+        if self._start.startswith(_SLOW_QUERY):
+            return not start.startswith(_SLOW_QUERY)
+        if _PYTHON.match(start):
+            is_chained = self._trace is _Trace.PYTHON_CHAIN or start.startswith("Stack")
+            return (is_chained or self._announces_trace()) and self._enter(_Trace.PYTHON_FRAMES)
+        if start.startswith((" ", "\t")):
+            return self._continues_indented(start, has_time)
+        if _LEVEL.match(start) or _STRUCTURED.match(start):
+            return False
+        if start.startswith(_PYTHON_CHAIN):
+            return self._trace is not _Trace.NONE and self._enter(_Trace.PYTHON_CHAIN)
+        if self._trace is _Trace.PYTHON_FRAMES and _PYTHON_EXCEPTION.match(start):
+            return self._enter(_Trace.PYTHON_END)
+        if _EXCEPTION.match(start):
+            return self._announces_trace() and self._enter(_Trace.MESSAGE)
+        if _TRACE_PART.match(start):
+            return not start.startswith("Caused") or self._enter(_Trace.MESSAGE)
+        if _GOROUTINE.match(start):
+            return self._enter(_Trace.GO)
+        if self._trace is _Trace.GO:
+            return bool(_GO_PART.match(start if len(text) <= _EXAMINED_CHARS else start + ")"))
+        if _SQL_CLAUSE.match(start) and _SQL.search(self._start):
+            return not self._previous.endswith(";")
+        if has_time:
+            return self._is_postgresql_part(text)
+        if _CLOSING.match(start):
+            return self._count > 1
+        return self._continues_message(start)
+
+    def _continues_indented(self, start: str, has_time: bool) -> bool:
+        if _FRAME.match(start):
+            return self._trace is not _Trace.MESSAGE or self._enter(_Trace.NONE)
+        if start.startswith("\t") or self._trace is _Trace.PYTHON_FRAMES:
+            return not self._start.startswith("\t")
+        # Some loggers pad the level or the day, and some files are indented throughout.
+        if _LEVEL.match(start) or (has_time and _LEADING_TIME.match(start)):
+            return False
+        return _indentation(start) > _indentation(self._start)
+
+    def _continues_message(self, start: str) -> bool:
+        self._free_lines += 1
+        if self._free_lines > _FREE_LINES_MAX or start.startswith(_GO + _UNCAUGHT):
+            return False
+        # No sign marks the end of a Python exception's message, except the next line's time.
+        if self._trace is _Trace.PYTHON_END:
+            return self._has_time
+        return self._trace is _Trace.MESSAGE
+
+    def _announces_trace(self) -> bool:
+        start = self._start
+        if start.startswith(_UNCAUGHT) and start.endswith(":"):  # a thread of Python
+            return self._count == 1
+        if self._trace is not _Trace.NONE or _FRAME.match(self._previous):
+            return False
+        return not _EXCEPTION.match(start) and bool(_ERROR.search(start) or _WARNING.search(start))
+
+    def _is_postgresql_part(self, text: str) -> bool:
+        part = recognize(text)
+        if part is None or part.format.name != "postgresql" or "part" not in part.fields:
+            return False
+        first = recognize(self._first[: 2 * _EXAMINED_CHARS])
+        return first is not None and first.fields.get("pid") == part.fields.get("pid")
+
+    def _enter(self, trace: _Trace) -> bool:
+        self._trace, self._free_lines = trace, 0
+        return True
+
+
+def surely_starts_entry(text: str) -> bool:
+    """Return True if a line that has a time cannot continue an entry. This is the fast path."""
+    return (text[0] == "{" or text[0].isdigit()) and ":  " not in text
+
+
+def _start_of(text: str) -> str:
+    start = text[:_EXAMINED_CHARS]
+    return _COLOR.sub("", start) if "\x1b" in start else start
+
+
+def _indentation(text: str) -> int:
+    return len(text) - len(text.lstrip())

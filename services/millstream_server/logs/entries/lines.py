@@ -1,0 +1,95 @@
+"""Splits bytes into decoded lines, and knows the offset of each."""
+
+from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
+
+# The offset of a line's first byte, and its text without the line ending.
+NumberedLine = tuple[int, str]
+_DETECTION_BYTES = 64
+# Concatenated files have byte-order marks inside, and a truncated file may start with zeros.
+_PADDING = "\ufeff\0"
+_WORD_BYTES_MAX = 256
+
+
+def split_point(data: bytes, start: int, end: int) -> int:
+    """Return where to split UTF-8 text at or before ``end``, if possible between words."""
+    space = data.rfind(b" ", max(start + 1, end - _WORD_BYTES_MAX), end - 1)
+    if space >= 0:
+        return space + 1
+    return next((at for at in range(end, max(start, end - 4), -1) if data[at] & 0xC0 != 0x80), end)
+
+
+class LineSplitter:
+    """Holds the unfinished last line, and returns it in pieces if it exceeds ``bytes_max``."""
+
+    def __init__(self, bytes_max: int, encoding: str | None, offset: int) -> None:
+        #: The offset of the first byte that is held.
+        self.offset = offset
+        self.encoding = encoding
+        #: The number of times that a long line was split.
+        self.splits = 0
+        self._bytes_max = bytes_max
+        self._held = bytearray()
+
+    def feed(self, data: bytes) -> list[NumberedLine]:
+        """Return the lines that ``data`` completes."""
+        held = self._held
+        searched = max(0, len(held) - 3)
+        held += data
+        if self.encoding is None:
+            if len(held) < _DETECTION_BYTES and b"\n" not in data:
+                return []
+            self.encoding = encoding_of(bytes(held))
+        lines = []
+        if held.find(b"\n", searched) >= 0:
+            lines = self._take_lines("\n", self.encoding)
+        if len(held) > self._bytes_max + 4:
+            lines += self._take_lines("\r", self.encoding)
+        while len(held) > self._bytes_max + 4:
+            lines.append(self._take(self._piece_bytes(self.encoding), self.encoding))
+            self.splits += bool(lines[-1][1])
+        return lines
+
+    def finish(self) -> list[NumberedLine]:
+        """Return the unfinished last line. Only there does a lone carriage return end a line."""
+        if not self._held:
+            return []
+        self.encoding = self.encoding or encoding_of(bytes(self._held))
+        return [*self._take_lines("\r", self.encoding), self._take(len(self._held), self.encoding)]
+
+    def _take_lines(self, ending: str, encoding: str) -> list[NumberedLine]:
+        separator = ending.encode(encoding)
+        width = len(separator)
+        data = bytes(self._held)
+        rows = data.split(separator)[:-1] if width == 1 else _split_aligned(data, separator)
+        lines, offset = [], self.offset
+        for row in rows:
+            lines.append((offset, decode(row, encoding).lstrip(_PADDING).rstrip("\r")))
+            offset += len(row) + width
+        del self._held[: offset - self.offset]
+        self.offset = offset
+        return lines
+
+    def _piece_bytes(self, encoding: str) -> int:
+        end = self._bytes_max
+        if encoding == UTF_8:
+            return split_point(bytes(self._held[: end + 1]), 0, end)
+        end -= end % 4
+        high_byte = self._held[end - (1 if encoding.endswith("le") else 2)]
+        splits_pair = encoding.startswith("utf-16") and high_byte & 0xFC == 0xD8
+        return end - 2 if splits_pair else end
+
+    def _take(self, size: int, encoding: str) -> NumberedLine:
+        line = self.offset, decode(bytes(self._held[:size]), encoding).strip(_PADDING)
+        del self._held[:size]
+        self.offset += size
+        return line
+
+
+def _split_aligned(data: bytes, separator: bytes) -> list[bytes]:
+    """Return the complete rows, ignoring a separator that spans two code units."""
+    rows, start, at = [], 0, -1
+    while (at := data.find(separator, at + 1)) >= 0:
+        if at % len(separator) == 0:
+            rows.append(data[start:at])
+            start = at + len(separator)
+    return rows

@@ -1,0 +1,196 @@
+"""Converts the uncompressed bytes of one source to entries, in the order of their first lines."""
+
+from collections import deque
+from collections.abc import Hashable
+from datetime import UTC, tzinfo
+from typing import NamedTuple
+
+from millstream_server.logs.entries.containers import (
+    Headers,
+    Wrapped,
+    container_line,
+    headers_bytes,
+)
+from millstream_server.logs.entries.joining import Joiner, surely_starts_entry
+from millstream_server.logs.entries.lines import LineSplitter, NumberedLine, split_point
+from millstream_server.logs.entries.timeline import Timeline
+
+#: Leaves space for a key and headers within the default max.message.bytes.
+ENTRY_BYTES_MAX = 1024 * 1024 - 8192
+#: Call ``flush`` when the source has been quiet for this long.
+QUIET_S = 1.0
+# An entry that may still continue delays the entries of other streams, within these limits.
+_DELAY_MS_MAX = 2000
+_DELAY_BYTES_MAX = 4 * 1024 * 1024
+_BLANK_LINES_MAX = 2
+
+
+class Entry(NamedTuple):
+    """One log line, or several that belong together."""
+
+    # UTF-8, without the last line ending.
+    value: bytes
+    timestamp_ms: int
+    # The fields of a container's wrapper.
+    headers: Headers
+
+
+class _Draft:
+    """An entry that has not been returned yet. Most keep the defaults of the class."""
+
+    stream: Hashable = None
+    prefix = ""
+    headers: Headers = ()
+    joiner: Joiner | None = None
+    blank_lines = 0
+    last_offset = 0
+
+    def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
+        self.offset = offset
+        self.lines = [text]
+        self.size = len(text)
+        self.time_ms = time_ms
+        # False if the time is missing, or is that of the wrapper.
+        self.states_time = time_ms is not None
+        self.arrived_ms = now_ms
+
+
+class EntryReader:
+    """Splits, decodes, unwraps and joins lines. It drops blank lines between entries, and splits
+    an entry that exceeds ``entry_bytes_max`` into several.
+
+    ``now_ms`` is the time at which the bytes were written at the latest. It supplies missing years
+    and times. To resume inside a source, pass its ``encoding`` and an earlier ``position``.
+    """
+
+    def __init__(
+        self,
+        zone: tzinfo = UTC,
+        entry_bytes_max: int = ENTRY_BYTES_MAX,
+        *,
+        encoding: str | None = None,
+        position: int = 0,
+    ) -> None:
+        #: The number of returned entries that stated their time.
+        self.timed_count = 0
+        self._bytes_max = entry_bytes_max
+        self._splitter = LineSplitter(max(entry_bytes_max, ENTRY_BYTES_MAX), encoding, position)
+        self._timeline = Timeline(zone)
+        self._splits = 0
+        self._drafts: deque[_Draft] = deque()
+        # By stream, the draft that may continue, and the pieces of an unfinished line.
+        self._open: dict[Hashable, _Draft] = {}
+        self._partial: dict[Hashable, _Draft] = {}
+
+    @property
+    def position(self) -> int:
+        """The offset before which every line has been returned."""
+        held = (*self._drafts, *self._partial.values())
+        return min((draft.offset for draft in held), default=self._splitter.offset)
+
+    @property
+    def splits(self) -> int:
+        """The number of times that an oversized entry was split."""
+        return self._splits + self._splitter.splits
+
+    def feed(self, data: bytes, now_ms: int) -> list[Entry]:
+        """Return the entries that are complete. The last one is held, because it may continue."""
+        self._add_lines(self._splitter.feed(data), now_ms)
+        for stream, pieces in list(self._partial.items()):
+            if self._splitter.offset - pieces.offset > _DELAY_BYTES_MAX:
+                self._end_partial(stream, now_ms)
+        return self._take(now_ms)
+
+    def flush(self, now_ms: int) -> list[Entry]:
+        """Return the held entries, but not an unfinished line."""
+        self._open.clear()
+        return self._take(now_ms)
+
+    def finish(self, now_ms: int) -> list[Entry]:
+        """Return everything, including an unfinished line. More bytes may still be fed."""
+        self._add_lines(self._splitter.finish(), now_ms)
+        for stream in list(self._partial):
+            self._end_partial(stream, now_ms)
+        return self.flush(now_ms)
+
+    def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
+        read_time = self._timeline.read
+        for offset, text in lines:
+            draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
+            if wrapped := container_line(text):
+                self._add_wrapped(draft, wrapped, now_ms)
+            else:
+                self._add(draft)
+
+    def _add_wrapped(self, draft: _Draft, wrapped: Wrapped, now_ms: int) -> None:
+        draft.stream, draft.prefix, draft.headers = wrapped.stream, wrapped.prefix, wrapped.headers
+        draft.lines = []
+        self._partial.setdefault(wrapped.stream, draft).lines.append(wrapped.text)
+        if not wrapped.is_partial:
+            self._end_partial(wrapped.stream, now_ms)
+
+    def _end_partial(self, stream: Hashable, now_ms: int) -> None:
+        draft = self._partial.pop(stream)
+        text = "".join(draft.lines)
+        draft.lines, draft.size = [text], len(text)
+        draft.states_time = self._timeline.states_time(text, now_ms)
+        self._add(draft)
+
+    def _add(self, line: _Draft) -> None:
+        text = line.lines[0]
+        previous = self._open.get(line.stream)
+        if not text or text.isspace():
+            if previous is not None:
+                previous.blank_lines += 1
+            return
+        is_first = line.states_time and surely_starts_entry(text)
+        if previous is None or is_first or not self._join(previous, line):
+            self._open[line.stream] = line
+            self._drafts.append(line)
+
+    def _join(self, draft: _Draft, line: _Draft) -> bool:
+        text = line.lines[0]
+        size = draft.size + draft.blank_lines + 1 + line.size
+        if draft.blank_lines > _BLANK_LINES_MAX or size > self._bytes_max:
+            return False
+        joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], draft.states_time)
+        if joiner.reveals_crash(text):
+            line.lines.insert(0, draft.lines.pop().lstrip("\n"))
+            line.offset = draft.last_offset
+            return False
+        if not joiner.accepts(text, line.states_time):
+            return False
+        draft.lines.append("\n" * draft.blank_lines + text)
+        draft.size, draft.blank_lines, draft.last_offset = size, 0, line.offset
+        return True
+
+    def _take(self, now_ms: int) -> list[Entry]:
+        drafts, taken = self._drafts, []
+        while drafts:
+            draft = drafts[0]
+            if self._open.get(draft.stream) is draft:
+                is_late = len(drafts) > 1 and now_ms - draft.arrived_ms > _DELAY_MS_MAX
+                if not is_late and self._splitter.offset - draft.offset <= _DELAY_BYTES_MAX:
+                    break
+                del self._open[draft.stream]
+            taken.append(drafts.popleft())
+        if not taken:
+            return []
+        stated = [draft.time_ms for draft in taken]
+        self.timed_count += len(stated) - stated.count(None)
+        following_ms = drafts[0].time_ms if drafts else None
+        times = self._timeline.complete(stated, following_ms, taken[-1].arrived_ms)
+        entries = []
+        for draft, time_ms in zip(taken, times, strict=True):
+            value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
+            limit = self._bytes_max
+            if draft.headers:
+                limit = max(limit - headers_bytes(draft.headers), limit // 2)
+            start = 0
+            while len(value) - start > limit:
+                end = split_point(value, start, start + limit)
+                entries.append(Entry(value[start:end], time_ms, draft.headers))
+                self._splits += 1
+                start = end
+            entries.append(Entry(value[start:], time_ms, draft.headers))
+        return entries

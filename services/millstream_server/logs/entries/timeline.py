@@ -1,0 +1,63 @@
+"""Gives each entry of one source a timestamp, using the entries around it."""
+
+from datetime import datetime, timezone, tzinfo
+
+from millstream_server.logs.line.line_time import line_time_ns
+
+_NS_PER_MS = 1_000_000
+# The year 2200. A later time is a misread number.
+_TIME_MS_MAX = 7_258_118_400_000
+# An entry without a time gets that of the previous entry, if both arrived within this period.
+_INHERITANCE_MS = 2000
+# Concurrent writers disorder lines by less than this, and the end of DST by more.
+_DISORDER_MS = 5 * 60_000
+
+
+class Timeline:
+    """Reads the times of consecutive lines. ``now_ms`` is when a line was written at the latest."""
+
+    def __init__(self, zone: tzinfo) -> None:
+        self._zone = zone
+        self._read_ms = 0
+        self._minute = -1
+        # The zone of the second pass, if the clock passes through ``_minute`` twice.
+        self._repeated_zone: tzinfo | None = None
+        self._last_ms = 0
+        self._last_arrived_ms = -_INHERITANCE_MS
+
+    def read(self, text: str, now_ms: int) -> int | None:
+        """Return the time that a line states, or None."""
+        time_ns = line_time_ns(text, self._zone, now_ms * _NS_PER_MS)
+        if time_ns is None or not 0 < (time_ms := time_ns // _NS_PER_MS) < _TIME_MS_MAX:
+            return None
+        if time_ms // 60_000 != self._minute:
+            self._minute = time_ms // 60_000
+            local = datetime.fromtimestamp(self._minute * 60, self._zone)
+            offset = local.replace(fold=1).utcoffset()
+            is_repeated = offset != local.utcoffset()
+            self._repeated_zone = timezone(offset) if is_repeated and offset is not None else None
+        if self._repeated_zone is not None:
+            later_ns = line_time_ns(text, self._repeated_zone, now_ms * _NS_PER_MS) or time_ns
+            later_ms = later_ns // _NS_PER_MS
+            went_back = time_ms < self._read_ms - _DISORDER_MS
+            is_current = self._read_ms < time_ms - _DISORDER_MS and abs(later_ms - now_ms) < 5000
+            if went_back or is_current:
+                time_ms = later_ms
+        self._read_ms = time_ms
+        return time_ms
+
+    def states_time(self, text: str, now_ms: int) -> bool:
+        """Return True if a text has a time, without affecting the times of later lines."""
+        return line_time_ns(text, self._zone, now_ms * _NS_PER_MS) is not None
+
+    def complete(self, times: list[int | None], following_ms: int | None, now_ms: int) -> list[int]:
+        """Fill in the missing times of consecutive entries, so that they sort in their order.
+        ``following_ms`` is the time of the next entry, if it is known."""
+        if now_ms - self._last_arrived_ms < _INHERITANCE_MS:
+            last_ms = self._last_ms
+        else:
+            last_ms = min(now_ms, next(filter(None, times), following_ms or now_ms))
+        completed = [last_ms := time_ms or last_ms for time_ms in times]
+        if any(times):
+            self._last_ms, self._last_arrived_ms = last_ms, now_ms
+        return completed
