@@ -44,7 +44,10 @@ test("field names and then their values are completed, but not inside quotes", (
 
 test("topics are completed with the patterns of shared prefixes", () => {
   const { start, options } = completeTopics(["logs.a", "logs.b", "orders"], "orders, lo", 10);
-  expect([start, options.map(({ text }) => text)]).toEqual([8, ["logs.*", "logs.a", "logs.b"]]);
+  expect([start, options.map(({ text }) => text)]).toEqual([
+    8,
+    ["logs.*", "logs.a", "logs.b", "@logs"],
+  ]);
 });
 
 test("a command quotes its query, and holds no control character", () => {

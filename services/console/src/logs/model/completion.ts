@@ -3,7 +3,7 @@
 import type { Completions } from "../../ui/completing_input";
 import { LEVELS } from "./levels";
 import type { Line } from "./line";
-import { canFilter, nameInQuery, valueInQuery } from "./query";
+import { canFilter, LOG_TOPICS, nameInQuery, valueInQuery } from "./query";
 import schema from "./schema.json";
 
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
@@ -83,9 +83,12 @@ export function completeTopics(
   }
   const patterns = [...counts].filter(([, count]) => count > 1).map(([pattern]) => pattern);
   const typed = text.slice(start, end);
-  const found = best([...patterns, ...topics], typed.replace(/\*$/, "")).filter(
+  const found = best([LOG_TOPICS, ...patterns, ...topics], typed.replace(/\*$/, "")).filter(
     (one) => one !== typed,
   );
-  const note = (one: string) => (counts.has(one) ? `${counts.get(one)} topics` : "");
+  const note = (entry: string) => {
+    if (entry === LOG_TOPICS) return "all log topics";
+    return counts.has(entry) ? `${counts.get(entry)} topics` : "";
+  };
   return { start, end, options: found.map((one) => ({ text: one, note: note(one) })) };
 }

@@ -20,12 +20,13 @@ export interface Place {
   offset: bigint;
 }
 
-const LONG_NUMBER = /[:,[]\s*-?[\d.]{16}/;
+const INEXACT_NUMBER = /[:,[]\s*(-0|-?(\d{16}|\d+[.eE]))/;
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
-// JSON.parse rounds numbers with more than 15 digits, such as ids. Current browsers can keep them.
+// JSON.parse rounds numbers with more than 15 digits, such as ids, and forgets spellings such as
+// 1.0. Current browsers can keep them.
 const exactJson = JSON as JSON & {
   rawJSON?: (text: string) => unknown;
   isRawJSON?: (value: unknown) => boolean;
@@ -44,7 +45,7 @@ function keepDigits(_: string, value: unknown, context?: { source?: string }): u
 function parseJson(text: string): object | undefined {
   if (!/^\s*[{[]/.test(text)) return undefined;
   try {
-    const json = JSON.parse(text, LONG_NUMBER.test(text) ? keepDigits : undefined);
+    const json = JSON.parse(text, INEXACT_NUMBER.test(text) ? keepDigits : undefined);
     // A value that is nested too deeply to be written again is treated as text.
     if (text.length > SHALLOW_LENGTH_MAX) JSON.stringify(json);
     return json;
@@ -167,7 +168,7 @@ export class Line implements Place {
   }
 
   get levelClass(): LevelClass {
-    return classOf(this.level);
+    return classOf(this.core?.standardLevel ?? this.level);
   }
 
   get message(): string {

@@ -2,6 +2,8 @@
 
 import type { Field } from "./line";
 
+/** The name by which a search selects all log topics. */
+export const LOG_TOPICS = "@logs";
 const KEYWORD = /^(AND|OR|NOT)$/;
 const QUOTED = /"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g;
 const VALUE_LENGTH_MAX = 1_000;

@@ -1,5 +1,6 @@
 /** A search as the URL describes it, and the same search as a command. */
 
+import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import type { Params } from "../../route";
 import { shellWord } from "../../text/escapes";
 import { iso } from "../../text/times";
@@ -38,6 +39,12 @@ const UNIT_MS: Record<string, number> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 
 export function ageMs(text: string): number | undefined {
   const [, number, unit = ""] = /^(\d+)([smhdw])$/.exec(text) ?? [];
   return number ? Number(number) * (UNIT_MS[unit] ?? 0) : undefined;
+}
+
+/** Returns the broker's time at the start of a search, which only a relative range reveals. */
+export function brokerNowMs(spec: Spec, progress: SearchProgress | undefined): number | undefined {
+  const age = ageMs(spec.since);
+  return age && progress?.sinceMs !== undefined ? Number(progress.sinceMs) + age : undefined;
 }
 
 /** `address` is the URL of the console. */

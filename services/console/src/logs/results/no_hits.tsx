@@ -20,7 +20,7 @@ export function isWithoutTopics(failure: Failure | undefined): boolean {
 }
 
 export function NoHits({ spec, search, onChange }: Props) {
-  const { activity, failure } = search.hits;
+  const { activity, failure, progress } = search.hits;
   if (activity === "searching") return <Skeleton rows={10} />;
   if (activity === "live") {
     return (
@@ -29,11 +29,11 @@ export function NoHits({ spec, search, onChange }: Props) {
       </Empty>
     );
   }
-  if (isWithoutTopics(failure)) {
+  if (isWithoutTopics(failure) || (activity === "idle" && progress?.partitionsTotal === 0)) {
     return (
       <Empty icon={Inbox} title="There are no logs yet">
         <p>Send a first line from a terminal:</p>
-        <pre>echo hello | millstream produce greetings -b {location.host}</pre>
+        <pre>echo hello | millstream ship --service hello -b {location.host}</pre>
         <p>
           Python programs can log with <code>millstream.logging.MillstreamHandler</code>. For
           example data, start a node with <code>millstream up --sample</code>.

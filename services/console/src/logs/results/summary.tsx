@@ -11,12 +11,18 @@ import { dateTime, period as periodText, zone } from "../../text/times";
 import { Button } from "../../ui/button";
 import { copy } from "../../ui/export";
 import { Notice } from "../../ui/states";
+import { LOG_TOPICS } from "../model/query";
 import { command, periodParams, type Spec } from "../model/spec";
+import { FUTURE_LINES_MAX } from "../search/future";
 import type { RunningSearch } from "../search/use_search";
 import { DownloadDialog } from "./download_dialog";
 import { isWithoutTopics } from "./no_hits";
 
 const SLOW_START_MS = 2_000;
+const SCOPE_NAMES = new Map([
+  ["*", "all topics"],
+  [LOG_TOPICS, "the log topics"],
+]);
 
 interface Props {
   spec: Spec;
@@ -31,7 +37,7 @@ function fractionOf(progress: SearchProgress | undefined): number {
 
 function statement({ spec, isLive, search: { hits, counts, period } }: Props): string {
   const { progress, lines, hasMore, activity } = hits;
-  const topics = spec.topics.join() === "*" ? "all topics" : listed(spec.topics, 3);
+  const topics = SCOPE_NAMES.get(spec.topics.join()) ?? listed(spec.topics, 3);
   if (isLive && activity === "live") {
     return `Following ${topics}. New lines appear at the top, with times in ${zone()}.`;
   }
@@ -133,7 +139,8 @@ export function Problems({ search }: { search: RunningSearch }) {
   // In a live search with lines, the notice would come and go with every transaction.
   const isFlowing = hits.progress?.following && !isEmpty;
   const hidden = isFlowing ? [] : (hits.progress?.transactionHints ?? []);
-  const hints = [...hidden, ...queryHints];
+  const warnings = hits.progress?.warnings ?? [];
+  const hints = [...new Set([...warnings, ...hidden, ...queryHints])];
   const message = escaped(source.failure?.message ?? "").replace(/^query: column/, "Column");
   return (
     <>
@@ -155,8 +162,17 @@ export function Problems({ search }: { search: RunningSearch }) {
           {sentence(gaps[0].message)}
         </Notice>
       )}
+      {hits.skipped && (
+        <Notice tone="warning">
+          Some lines are dated in the future, so check their sender's clock and time zone. Only{" "}
+          {FUTURE_LINES_MAX} of them are listed.{" "}
+          <a href={hrefWith(periodParams(hits.skipped.fromMs, hits.skipped.toMs))}>
+            Show all future lines
+          </a>
+        </Notice>
+      )}
       {hints.map((hint) => (
-        <Notice key={hint} tone="info">
+        <Notice key={hint} tone={warnings.includes(hint) ? "warning" : "info"}>
           {escaped(sentence(hint))}
         </Notice>
       ))}

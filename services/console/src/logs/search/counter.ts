@@ -6,7 +6,7 @@ import { Store } from "../../store";
 import { Buckets, type Picture } from "../model/buckets";
 import { classOf } from "../model/levels";
 import type { Line } from "../model/line";
-import { ageMs, type Spec } from "../model/spec";
+import { brokerNowMs, type Spec } from "../model/spec";
 import type { Feed, FeedState } from "./feed";
 import { responses, type Search } from "./responses";
 
@@ -65,16 +65,15 @@ export class Counter {
   /** The start and the end of the searched time, as far as they are known. */
   period(progress: SearchProgress | undefined): { fromMs?: number; toMs: number } {
     const fromMs = progress?.sinceMs === undefined ? undefined : Number(progress.sinceMs);
-    const age = ageMs(this.#spec.since);
-    const startMs = fromMs !== undefined && age ? fromMs + age : this.#startMs;
+    const startMs = brokerNowMs(this.#spec, progress) ?? this.#startMs;
     return { fromMs, toMs: Number(progress?.untilMs ?? startMs) };
   }
 
-  async #count({ lines, hasMore, progress, activity }: FeedState): Promise<void> {
+  async #count({ lines, hasMore, progress, activity, skipped }: FeedState): Promise<void> {
     const { fromMs, toMs } = this.period(progress);
     this.#clockOffsetMs = toMs - this.#startMs;
     const oldestLoadedMs = lines.at(-1)?.timestampMs ?? toMs - EMPTY_PERIOD_MS;
-    if (!hasMore) {
+    if (!hasMore && !skipped) {
       this.#buckets = new Buckets(fromMs ?? Math.min(oldestLoadedMs, toMs - 1), toMs);
       for (const line of lines) this.#buckets.add(line.timestampMs, line.levelClass, 1);
       this.#update({ activity: "idle", picture: this.#buckets.picture() });

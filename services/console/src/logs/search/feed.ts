@@ -5,6 +5,7 @@ import { type Failure, failureOf } from "../../api/failure";
 import { Store } from "../../store";
 import type { Line } from "../model/line";
 import type { Spec } from "../model/spec";
+import { FutureLines } from "./future";
 import { linesOf, type Request, responses, type Search } from "./responses";
 
 export const PAGE_LINES = 200;
@@ -18,6 +19,8 @@ export interface FeedState {
   activity: "searching" | "live" | "idle" | "stopped";
   /** True if older hits may exist. */
   hasMore: boolean;
+  /** The period in the future of which only the first few hits are among the lines. */
+  skipped?: { fromMs: number; toMs: number };
   progress?: SearchProgress;
   /** The bytes that all pages together have scanned. */
   bytesSearched: number;
@@ -39,6 +42,7 @@ export class Feed {
   onLive: (lines: readonly Line[]) => void = () => {};
   readonly #call: Search;
   readonly #request: Request;
+  readonly #future: FutureLines;
   #running?: AbortController;
   #cursor: Uint8Array = new Uint8Array();
   /** The newest timestamp of the lines that a live tail has dropped since the cursor was valid. */
@@ -48,6 +52,7 @@ export class Feed {
 
   constructor(call: Search, spec: Spec) {
     this.#call = call;
+    this.#future = new FutureLines(spec);
     const limit = BigInt(PAGE_LINES);
     this.#request = { ...spec, newestFirst: true, highlight: true, interpret: true, limit };
   }
@@ -88,15 +93,19 @@ export class Feed {
     const before = this.state.get();
     const known = new Set(before.lines.map((line) => line.id));
     this.#update({ activity: "searching", failure: undefined });
+    const run = (part: Request) =>
+      responses(this.#call, part, signal, (failure) => this.#update({ failure }));
     try {
-      for await (const response of responses(this.#call, request, signal, (failure) =>
-        this.#update({ failure }),
-      )) {
+      for await (const response of this.#future.page(request, run)) {
         const { progress, cursor } = response;
-        const { gaps, lines, activity, failure } = this.state.get();
+        const { gaps, lines, activity, failure, skipped, progress: earlier } = this.state.get();
         const reported = progress?.failures ?? [];
         if (progress?.following) {
           this.#arrive(linesOf(response));
+          const { hints, warnings } = progress;
+          if (earlier?.hints.join() !== hints.join()) {
+            this.#update({ progress: { ...(earlier ?? progress), hints, warnings } });
+          }
           // A tail reports a permanent failure once, and any other for as long as it lasts.
           const current = merged(
             gaps.filter((gap) => gap.permanent),
@@ -112,9 +121,10 @@ export class Feed {
         const added = linesOf(response).filter((line) => !known.has(line.id));
         this.#update({
           lines: added.length ? [...lines, ...added] : lines,
+          skipped: skipped ?? this.#skipped(lines[0] ?? added[0]),
           hasMore: Boolean(progress?.limitReached) || !isComplete(progress),
           // A search for dropped lines ends earlier than the time range of the page.
-          progress: progress && { ...progress, untilMs: (before.progress ?? progress).untilMs },
+          progress: progress && { ...progress, untilMs: (earlier ?? progress).untilMs },
           bytesSearched: before.bytesSearched + Number(progress?.bytesSearched ?? 0),
           gaps: merged(before.gaps, reported),
           failure: undefined,
@@ -127,6 +137,12 @@ export class Feed {
       this.#running = undefined;
       this.#update({ activity: "stopped", failure: failureOf(error) });
     }
+  }
+
+  #skipped(newest: Line | undefined): FeedState["skipped"] {
+    const fromMs = this.#future.skippedFromMs;
+    if (fromMs === undefined || !newest) return undefined;
+    return { fromMs, toMs: Math.min(newest.timestampMs + 1, DATE_MS_MAX) };
   }
 
   /** New lines are shown in batches, so that the work of rendering does not grow with their rate. */

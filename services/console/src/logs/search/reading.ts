@@ -4,7 +4,7 @@ import { broker, search } from "../../api/clients";
 import { checkResults } from "../../api/failure";
 import { allTopics, queryClient } from "../../api/queries";
 import type { Line, Place } from "../model/line";
-import { selects } from "../model/query";
+import { LOG_TOPICS, selects } from "../model/query";
 import { linesOf } from "./responses";
 
 export interface Surroundings {
@@ -51,8 +51,11 @@ export async function readAround(
 
 export async function findOldest(entries: string[]): Promise<number | undefined> {
   const { topics } = await queryClient.fetchQuery(allTopics);
+  // Only the broker knows the log topics. The oldest record of any topic is early enough.
   const isSelected = ({ name, internal }: (typeof topics)[number]) =>
-    entries.some((entry) => (internal ? entry === name : selects(entry, name)));
+    entries.some((entry) =>
+      internal ? entry === name : entry === LOG_TOPICS || selects(entry, name),
+    );
   const position = { kind: { case: "timestampMs", value: 0n } as const };
   const queries = topics
     .filter((topic) => topic.recordCount && isSelected(topic))
