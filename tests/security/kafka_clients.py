@@ -4,9 +4,9 @@ from tests.fakes.kafka_client import KafkaClient
 from tests.security.kafka_requests import codes, request
 
 
-def logged_in(address, token):
+def logged_in(address, token, client_id="test"):
     """Return a connection for single requests."""
-    client = KafkaClient(address)
+    client = KafkaClient(address, client_id=client_id)
     assert codes(client.call(request("sasl_handshake", 1, {"mechanism": "PLAIN"}))) == {0}
     message = {"auth_bytes": f"\0token\0{token}".encode()}
     assert codes(client.call(request("sasl_authenticate", 2, message))) == {0}

@@ -47,7 +47,7 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
 
 def sends_logs(caller: Caller, name: str, log_topics: LogTopics) -> bool:
     """True if a write would create this log topic, and the caller may write to it. Some Kafka
-    consumers also ask for missing topics, and only the permission tells them from producers."""
+    consumers also ask for missing topics, but a reader must not create one."""
     return log_topics.creates(name) and caller.access.permits(TOPIC, name, Operation.WRITE)
 
 

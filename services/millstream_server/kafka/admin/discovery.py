@@ -1,6 +1,7 @@
 """Metadata and DescribeCluster: how clients find nodes, topics and leaders."""
 
 import asyncio
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -28,6 +29,7 @@ from millstream_server.kafka.protocol.messages import describe_cluster, metadata
 from millstream_server.kafka.protocol.operations import authorized_operations
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import TOPIC, Access, Operation, ResourceType
+from millstream_server.runtime.text.log_topics import LogTopics
 
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.
@@ -38,6 +40,7 @@ _STALE_ANSWERS_MAX = 4
 _COUNTED_CLIENTS_MAX = 10_000
 _KEPT_RESPONSES_MAX = 256
 _KEPT_BYTES_MAX = 8 * 1024 * 1024
+_JAVA_CONSUMER = re.compile(r"console-consumer|consumer-(?!.*producer).*-[0-9]+")
 _BROKER_ENDPOINTS, _CONTROLLER_ENDPOINTS = 1, 2
 
 # A topic's name or its id.
@@ -194,7 +197,7 @@ class Discovery:
         logs: list[str] = []
         others: list[str] = []
         for name in creatable:
-            is_log = sends_logs(call.caller, name, self._config.log_topics)
+            is_log = sends_logs(call.caller, name, self._log_topics(call))
             if call.caller.access.denial(TOPIC, name, Operation.CREATE) is None:
                 (logs if is_log else others).append(name)
             elif is_log or self._config.auto_create_topics:  # otherwise, CREATE would not help
@@ -202,6 +205,12 @@ class Discovery:
         for names in filter(None, (logs, others)):
             errors.update(dict.fromkeys(names, await self._create(names, call)))
         return errors
+
+    def _log_topics(self, call: Call) -> LogTopics:
+        """Return the log topics that this client may create. A Java consumer asks for missing
+        topics exactly as a producer does, so only its default client id reveals it."""
+        is_consumer = _JAVA_CONSUMER.fullmatch(call.client_id)
+        return LogTopics(auto_create=False) if is_consumer else self._config.log_topics
 
     def _missing(self, wanted: Sequence[_Wanted]) -> list[_Wanted]:
         image = self._plane.image
@@ -214,7 +223,7 @@ class Discovery:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CREATING_S):
                     for name in names:
-                        await auto_create(self._plane, name, call.caller, self._config.log_topics)
+                        await auto_create(self._plane, name, call.caller, self._log_topics(call))
         except ServiceError as error:
             if error.reason == Reason.UNKNOWN_TOPIC or error.reason.startswith("INVALID_"):
                 return error.reason.kafka_code
