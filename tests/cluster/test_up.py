@@ -30,7 +30,7 @@ def test_the_sample_history_is_stored_before_a_search_is_suggested(tmp_path):
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as up:
         try:
             address = up.stdout.readline().removeprefix("Millstream is up at ").partition(",")[0]
-            assert f"millstream search -b {address} 'logs.*'" in up.stdout.readline()
+            assert f"millstream search -b {address} @logs" in up.stdout.readline()
             partition = TopicPartition("logs.shop", 0)
             with Admin(bootstrap_servers=address) as admin:
                 assert admin.list_offsets({partition: OffsetSpec.latest()})[partition].offset > 1000
