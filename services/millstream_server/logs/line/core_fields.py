@@ -2,24 +2,35 @@
 
 import re
 from collections.abc import Callable
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.line.fields import (
-    MESSAGE,
     Field,
+    Fields,
     Line,
+    Located,
     as_text,
     without_surrogates,
 )
-from millstream_server.logs.line.levels import LEVEL, level_name
+from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.layers import JSON, LOGFMT, MESSAGE, Layer, by_precedence
+from millstream_server.logs.line.levels import LEVEL, LEVELS, level_name, line_rank
+from millstream_server.logs.line.text import visible_text
+from millstream_server.logs.line.times import SECOND_NS, parse_time_ns, zoned_time_ns
 
-_Value = str | bool
+_Value = str | int
 _PID = re.compile(r"[0-9]{1,18}")
 _REQUEST_ID = Field("request_id")
+_LINKS = (Field("trace_id"), Field("span_id"))
+_EXCEPTION_PARTS = (Field("exception.stacktrace"), Field("exception.message"))
+# Several layers have these fields, with values that differ only in precision or in spelling.
+_SHOWN_ONCE = ("time", "level")
+_ZONE_OFFSET_MAX_S = 14 * 3600
+_ZONE_STEP_S = 15 * 60
 _JSON = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(number.encode()))
 # If the other fields are nested too deeply to be encoded, this many levels remain.
 _DEPTH_KEPT = 100
@@ -32,9 +43,15 @@ def _text(value: _Value) -> str:
 def _time(value: _Value) -> str | None:
     text = _text(value)
     try:
-        return text if datetime.fromisoformat(text).tzinfo else None
+        if "T" in text and datetime.fromisoformat(text).tzinfo:
+            return text
     except ValueError:
+        pass
+    if (time_ns := zoned_time_ns(text)) is None or not 0 <= time_ns < 1 << 63:
         return None
+    seconds, rest_ns = divmod(time_ns, SECOND_NS)
+    fraction = f".{rest_ns:09}".rstrip("0").rstrip(".")
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
 def _pid(value: _Value) -> int | None:
@@ -47,57 +64,137 @@ def _exception(value: _Value) -> str | None:
 
 
 # Each core field, with a function that converts a value or returns None if it does not fit.
-_CORE_FIELDS: list[tuple[Field, Callable[[_Value], str | int | None]]] = [
-    (Field("time"), _time),
-    (LEVEL, _text),
-    (Field(MESSAGE), _text),
-    (Field("logger"), _text),
-    (Field("service"), _text),
-    (Field("host"), _text),
-    (Field("pid"), _pid),
-    (Field("trace_id"), _text),
-    (Field("span_id"), _text),
-    (Field("exception"), _exception),
-]
+_CORE_FIELDS: dict[Field, Callable[[_Value], str | int | None]] = {
+    Field("time"): _time,
+    LEVEL: _text,
+    Field(MESSAGE): _text,
+    Field("logger"): _text,
+    Field("service"): _text,
+    Field("host"): _text,
+    Field("pid"): _pid,
+    **dict.fromkeys(_LINKS, _text),
+    Field("exception"): _exception,
+}
 
 
-def interpret(line: Line) -> pb.LogLine:
-    """Return the fields of a line. A query for the value of any core field matches the line."""
+def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
+    """Return the fields of a line. A query for the value of any of them matches the line.
+
+    A time without a zone is among the other fields, unless it repeats ``timestamp_ms``.
+    """
+    shown = _shown_layers(line)
     core: dict[str, Any] = {}
-    other = line.fields.copy()
-    # A message that is an object or an array stays whole, and so do the aliases beside it.
-    has_body = type(other.get(MESSAGE)) in (dict, list)
-    for field, convert in _CORE_FIELDS:
-        name = field.name
-        # Most lines have the field at the top level, which is the first place that `locate` tries.
-        if isinstance(value := other.get(name), str) and (converted := convert(value)) is not None:
-            core[name] = converted
-            del other[name]
-            continue
-        for value, path in field.locate(line):
-            is_in_json_array = path is None and line.is_structured
-            if value is None or is_in_json_array or (converted := convert(value)) is None:
-                continue
-            core[name] = converted
-            if path and not (has_body and MESSAGE in (name, path[0])):
-                _remove(other, path)
-            break
+    if shown and (message := shown[-1].inner) is not None:
+        core[MESSAGE] = _text(visible_text(message))
+    remaining = [_take_core_fields(layer, core, timestamp_ms) for layer in by_precedence(shown)]
+    if not shown:
+        remaining.append(_take_core_fields(Layer(LOGFMT, line.pairs()[0]), core, timestamp_ms))
+    elif line.pairs()[0]:
+        for field in _LINKS:
+            _fill(core, field, field.locate_in_pairs(line))
+    for field in _CORE_FIELDS if line.headers else ():
+        if field.name not in core:
+            _fill(core, field, field.locate_in_envelope(line))
     if (level := level_name(line, LEVEL)) is not None:
         core[LEVEL.name] = _text(level)
+    if (rank := line_rank(line, LEVEL)[0]) is not None:
+        core["standard_level"] = LEVELS[rank][0].upper()
     if request_id := _REQUEST_ID.first_text(line):
         core[_REQUEST_ID.name] = _text(request_id)
-    return pb.LogLine(structured=line.is_structured, other_json=_encoded(other), **core)
+    other = remaining[0]
+    for fields in remaining[1:]:
+        other |= {name: value for name, value in fields.items() if name not in other}
+    if "exception" in core:
+        _remove_repetitions(other, core["exception"])
+    return pb.LogLine(structured=bool(shown), other_json=_encoded(other), **core)
 
 
-def _remove(fields: dict[str, Any], path: tuple[str, ...]) -> None:
+def _shown_layers(line: Line) -> list[Layer]:
+    """Return the layers that are shown as fields. The text within the last one is the message.
+
+    Once a layer has stated the level, its message is shown as the program wrote it, unless that is
+    JSON with a message of its own.
+    """
+    shown, has_level = [], False
+    for layer in line.layers:
+        if has_level and not (layer.format is JSON and layer.inner):
+            break
+        shown.append(layer)
+        if layer is not line.layers[-1] and not layer.format.is_wrapper:
+            has_level = layer.rank is not None or bool(LEVEL.locate_in(layer.fields))
+    return shown
+
+
+def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | None) -> Fields:
+    """Add a layer's values for the fields that ``core`` lacks. Returns the layer's other fields."""
+    other = layer.fields.copy()
+    for key in (layer.inner_key, *layer.format.routine):
+        if key in other:
+            del other[key]
+    # A message that is an object or an array stays whole, and so do the aliases beside it.
+    has_body = type(other.get(MESSAGE)) in (dict, list)
+    for field, convert in _CORE_FIELDS.items():
+        name = field.name
+        if name == MESSAGE and layer.inner is not None:
+            continue
+        # Most lines have the field at the top level, which is the first place to look.
+        if type(value := other.get(name)) is str and (converted := convert(value)) is not None:
+            if core.setdefault(name, converted) == converted or name in _SHOWN_ONCE:
+                del other[name]
+            continue
+        for value, path in field.locate_in(layer.fields):
+            if value is None or path is None or type(value) is dict:
+                continue
+            if (converted := convert(value)) is None:
+                if name == "time" and _repeats(as_text(value), timestamp_ms):
+                    _remove(other, path)
+                continue
+            is_shown = core.setdefault(name, converted) == converted or name in _SHOWN_ONCE
+            if is_shown and not (has_body and MESSAGE in (name, path[0])):
+                _remove(other, path)
+            break
+    return other
+
+
+def _fill(core: dict[str, Any], field: Field, found: list[Located]) -> None:
+    for value, _ in found:
+        if (converted := _CORE_FIELDS[field](value)) is not None:
+            core.setdefault(field.name, converted)
+
+
+def _repeats(local_time: str, timestamp_ms: int | None) -> bool:
+    """True if a time is that of the timestamp, give or take a second, in some time zone."""
+    if timestamp_ms is None:
+        return False
+    time_ns = parse_time_ns(local_time, UTC, timestamp_ms * 1_000_000)
+    if time_ns is None:
+        return False
+    seconds = abs(time_ns // SECOND_NS - timestamp_ms // 1000)
+    return seconds <= _ZONE_OFFSET_MAX_S and (seconds + 1) % _ZONE_STEP_S <= 2
+
+
+def _remove_repetitions(other: Fields, exception: str) -> None:
+    """Remove the attributes from which OTLP's field ``exception`` was built."""
+    for field in _EXCEPTION_PARTS:
+        for value, path in field.locate_in(other):
+            if path and type(value) is str and value.strip() in exception:
+                _remove(other, path)
+
+
+def _remove(fields: Fields, path: tuple[str, ...]) -> None:
     """Remove a value, and the objects that this leaves empty. Inner objects belong to the line, so
     they are replaced with copies."""
     key = path[0]
+    if key not in fields:
+        return
     if len(path) > 1:
         inner = fields[key] = fields[key].copy()
         _remove(inner, path[1:])
         if inner:
             return
+    elif type(values := fields[key]) is Repeated:
+        fields[key] = values[1] if len(values) == 2 else values[1:]
+        return
     del fields[key]
 
 
@@ -110,10 +207,10 @@ def _encoded(fields: dict[str, Any]) -> str:
 
 def _encodable(value: Any, depth: int) -> Any:
     """Return a value without lone surrogates, and with at most ``depth`` levels."""
-    if type(value) not in (dict, list):
+    if not isinstance(value, dict | list):
         return without_surrogates(value) if type(value) is str else value
     if not depth:
         return "(nested too deeply)"
-    if type(value) is list:
+    if isinstance(value, list):
         return [_encodable(element, depth - 1) for element in value]
     return {without_surrogates(key): _encodable(inner, depth - 1) for key, inner in value.items()}

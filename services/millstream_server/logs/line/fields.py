@@ -3,35 +3,43 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from millstream_server.logs.line.formats import parse_plain_text, parse_structured
+from millstream_server.logs.line.formats.json_object import Repeated, parse_object
+from millstream_server.logs.line.formats.pairs import parse_pairs
+from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
+from millstream_server.logs.line.layers import (
+    JSON,
+    LOGFMT,
+    MESSAGE,
+    Layer,
+    by_precedence,
+    layers_from,
+    object_layer,
+    recognize,
+)
+from millstream_server.logs.line.text import visible_text
 
 #: The objects whose fields are also found by their bare names.
 NESTED = ("attributes", "extra")
-#: The names that other senders use for the core fields. They apply if a line lacks the field.
-ALIASES = {
-    "message": ("event", "msg"),
-    "level": ("severity", "levelname", "log.level"),
-    "service": ("service.name",),
-    "host": ("host.name", "hostname"),
-    "pid": ("process.pid",),
-    "exception": ("exception.stacktrace", "exc_info"),
-}
-MESSAGE = "message"
 _HEADERS = "headers."
 _KEY = "key"
 _TOPIC = "@topic"
-_WORDS: dict[Any, str] = {True: "true", False: "false", None: "null"}
+_FIELDS_AND_MARKS = [(set(row.groups.values()), row.mark) for row in TEXT_FORMATS]
+_NAMES_MAX = 1000
 
-#: The keys that lead to a value in ``Line.fields``. The path is empty for a value from elsewhere in
-#: the record, such as a header, and None for a value within an array.
+#: The keys that lead to a value in a layer's fields. The path is empty for a value from elsewhere
+#: in the record, such as a header, and None for a value within an array.
 Path = tuple[str, ...] | None
 Located = tuple[Any, Path]
+Fields = dict[str, Any]
 
 
 class Line:
-    """One record. Filtering, counting and display all read it through this class."""
+    """One record. Filtering, counting and display all read it through this class.
 
-    __slots__ = ("_fields", "headers", "is_structured", "is_too_deep", "key", "text", "topic")
+    Only a JSON object is parsed at once. Text is parsed when a field is needed from it.
+    """
+
+    __slots__ = ("_layers", "_pairs", "headers", "is_too_deep", "json", "key", "text", "topic")
 
     def __init__(
         self,
@@ -43,36 +51,75 @@ class Line:
         self.topic = topic
         self.key = key
         self.headers = headers
-        self.text = _decoded(value or b"")
+        self.text = visible_text(value.decode("utf-8", "replace")) if value else ""
         #: The value is nested too deeply to be parsed, so it counts as plain text.
         self.is_too_deep = False
+        self._layers: list[Layer] | None = None
+        self._pairs: tuple[Fields, Fields] | None = None
         try:
-            self._fields = parse_structured(self.text)
+            fields = parse_object(self.text)
         except RecursionError:
-            self._fields, self.is_too_deep = None, True
-        #: The fields hold the whole content of the line. Otherwise, the line is plain text.
-        self.is_structured = self._fields is not None
+            fields, self.is_too_deep, self._layers = None, True, []
+        #: The outermost layer, if the value is a JSON object.
+        self.json = None if fields is None else object_layer(fields)
 
     @property
-    def fields(self) -> dict[str, Any]:
-        """The fields of the value. A search for words in plain text never has to parse them."""
-        if self._fields is None:
-            self._fields = parse_plain_text(self.text)
-        return self._fields
+    def layers(self) -> list[Layer]:
+        """The line's layers, the outermost first."""
+        if self._layers is None:
+            self._layers = layers_from(self.json or recognize(self.text))
+        return self._layers
+
+    @property
+    def own_fields(self) -> Fields:
+        """The members of a JSON object that is not a wrapper. They precede all other fields."""
+        return self.json.fields if self.json and self.json.format is JSON else {}
+
+    def pairs(self) -> tuple[Fields, Fields]:
+        """Return ``parse_pairs`` for the line's text, or for the text within its JSON."""
+        if self._pairs is None:
+            text: str | None = self.text
+            for layer in self.layers:
+                if layer.format is JSON or (layer.inner_key and layer.format is not LOGFMT):
+                    text = layer.inner
+            self._pairs = parse_pairs(text) if text and "=" in text else ({}, {})
+        return self._pairs
+
+    def messages(self) -> list[str]:
+        """Return the innermost message, followed by each text around it that is not JSON."""
+        texts = [] if self.json else [self.text]
+        texts += [visible_text(layer.inner) for layer in self.layers if layer.inner is not None]
+        return texts[::-1]
 
     def texts(self) -> Iterator[str]:
-        """Yield every value of a structured line, or the whole text of any other line."""
-        pending: list[Any] = [self._fields if self.is_structured else self.text]
-        while pending:
-            value = pending.pop()
-            if isinstance(value, str):
-                yield value
-            elif type(value) is dict:
-                pending += value.values()
-            elif type(value) is list:
-                pending += value
-            else:
-                yield _WORDS[value]
+        """Yield the texts in which words are searched: every value of a JSON object or else the
+        whole text, the values of the headers, and the values that escapes hide in these."""
+        if self.json:
+            yield from _values(self.json.fields)
+        else:
+            yield self.text
+        for _, value in self.headers:
+            if value:
+                yield _decoded(value)
+        if _hides_values((self.json.inner or "") if self.json else self.text):
+            yield from _values([layer.fields for layer in self.layers if layer is not self.json])
+            yield from _values(self.pairs()[0])
+
+    def names(self) -> set[str]:
+        """Return the names under which a query finds the line's fields, or many of them."""
+        names = {name for name, _ in self.headers}
+        pending = [("", layer.fields) for layer in self.layers]
+        pending.append(("", self.pairs()[0]))
+        for _ in range(_NAMES_MAX):
+            if not pending:
+                break
+            prefix, fields = pending.pop()
+            for key, value in fields.items():
+                if type(value) is not dict:
+                    names.add(prefix + key)
+                else:
+                    pending.append(("" if prefix + key in NESTED else f"{prefix}{key}.", value))
+        return names
 
 
 class Field:
@@ -80,12 +127,19 @@ class Field:
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._names = (name, *ALIASES.get(name, ()))
+        #: The name and its aliases.
+        self.names = (name, *ALIASES.get(name, ()))
+        self._last_parts = [name.rpartition(".")[2] for name in self.names]
+        # An object without any of these keys lacks the field.
+        self._keys = {
+            name[:end] for name in self.names for end, char in enumerate(f"{name}.") if char == "."
+        }
+        self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
     @property
     def is_level(self) -> bool:
         """True if the field holds the name of a severity level."""
-        return self.name.rpartition(".")[2] in ("level", "severity", "levelname")
+        return self._last_parts[0] in ("level", "severity", "levelname")
 
     @property
     def is_in_record(self) -> bool:
@@ -94,46 +148,104 @@ class Field:
 
     @property
     def stored_names(self) -> Sequence[str]:
-        """Texts of which a record contains at least one if it has the field. Empty: not known."""
-        if self.name in (_KEY, MESSAGE, _TOPIC):
-            return ()
-        return [name.rpartition(".")[2] for name in self._names]
+        """A record with the field contains one of these texts or of ``marks``. Empty: not known."""
+        return () if self.name in (_KEY, MESSAGE, _TOPIC) or "" in self._marks else self._last_parts
 
-    def locate(self, line: Line) -> list[Located]:
-        """Return the field's values, except for objects. After nulls, the next alias applies."""
-        found, has_value = [], False
-        for name in self._names:
-            for located in _locate(line, name):
-                if type(located[0]) is not dict:
-                    found.append(located)
-                    has_value |= located[0] is not None
-            if has_value:
+    @property
+    def marks(self) -> Sequence[bytes]:
+        """The marks of the formats that have the field without spelling its name."""
+        return sorted(mark.encode() for mark in self._marks if mark)
+
+    def locate_in(self, fields: Fields, *, every_alias: bool = False) -> list[Located]:
+        """Return the field's values in a layer. After nulls or objects, the next alias applies."""
+        roots: list[tuple[Any, tuple[str, ...]]] = []
+        if not self._keys.isdisjoint(fields):
+            roots.append((fields, ()))
+        for key in NESTED:
+            nested = fields.get(key)
+            if nested and not (type(nested) is dict and self._keys.isdisjoint(nested)):
+                roots.append((nested, (key,)))
+        if type(body := fields.get(MESSAGE)) is dict:  # a structured body of OTLP
+            roots.append((body, (MESSAGE,)))
+        found: list[Located] = []
+        for name in self.names if roots else ():
+            for root, path in roots:
+                found += _locate_in(root, path, name)
+            if not every_alias and _has_value(found):
                 break
         return found
 
+    def locate_in_envelope(self, line: Line) -> list[Located]:
+        """Return the field's values in the record's key and headers."""
+        found: list[Located] = []
+        if self.name == _KEY and line.key is not None:
+            found.append((_decoded(line.key), ()))
+        for name in self.names if line.headers else ():
+            wanted = name.removeprefix(_HEADERS)
+            for header, value in line.headers:
+                if header == wanted and value is not None:
+                    found.append((_decoded(value), ()))
+            if found:
+                break
+        return found
+
+    def locate_in_pairs(self, line: Line, *, every_reading: bool = False) -> list[Located]:
+        """Return the field's values among the pairs in the line's text."""
+        pairs, readings = line.pairs()
+        found = self.locate_in(pairs) if pairs else []
+        if readings and (every_reading or not found):
+            found += self.locate_in(readings)
+        return found
+
+    def _locate(self, line: Line, *, every_reading: bool) -> list[Located]:
+        if self.name == _TOPIC:
+            return [(line.topic, ())]
+        if (own := line.json) and own.format is JSON:
+            found, inner = self.locate_in(own.fields), own.inner or ""
+            # Most messages cannot add a value, and need not be parsed.
+            may_name_it = ("=" in inner or "{" in inner) and (
+                _hides_values(inner) or any(name in inner for name in self._last_parts)
+            )
+            if not may_name_it and (not self._marks or _has_value(found)):
+                return found + self.locate_in_envelope(line)
+        found = []
+        for layer in by_precedence(line.layers):
+            found += self.locate_in(layer.fields)
+        found += self.locate_in_pairs(line, every_reading=every_reading)
+        return found + self.locate_in_envelope(line)
+
     def first_text(self, line: Line) -> str | None:
         """Return the field's first value other than null."""
-        for value, _ in self.locate(line):
-            if value is not None:
+        for value, _ in self._locate(line, every_reading=False):
+            if value is not None and type(value) is not dict:
                 return as_text(value)
         return None
 
     def texts(self, line: Line) -> list[str]:
-        """Return the field's values as text. Plain text without a message is its own message."""
-        if found := self.locate(line):
-            return [as_text(value) for value, _ in found]
-        return [line.text] if self.name == MESSAGE and not line.is_structured else []
+        """Return every text that a query compares, the line's own values before the headers."""
+        found = self._locate(line, every_reading=True)
+        texts = [as_text(value) for value, _ in found if type(value) is not dict]
+        if "\\" in line.text:  # Readers do not see a line break at the end of a value.
+            texts += [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
+        return line.messages() + texts if self.name == MESSAGE else texts
+
+    def shown_texts(self, line: Line) -> list[str]:
+        """Return the distinct values under which a line is counted."""
+        if self.name == MESSAGE and (messages := line.messages()):
+            return messages[:1]
+        found = self._locate(line, every_reading=False)
+        return list({as_text(value): 0 for value, _ in found if type(value) is not dict})
 
     def exists(self, line: Line) -> bool:
         """True if the field has a value other than null."""
-        if self.name == MESSAGE and not line.is_structured:
+        if self.name == MESSAGE and (line.json is None or line.json.inner is not None):
             return True
-        return any(value is not None for name in self._names for value, _ in _locate(line, name))
+        return any(value is not None for value, _ in self._locate(line, every_reading=True))
 
 
-def as_text(value: str | bool | None) -> str:
+def as_text(value: str | int | None) -> str:
     """Return a value as the text that a query compares."""
-    return value if isinstance(value, str) else _WORDS[value]
+    return value if isinstance(value, str) else "null" if value is None else str(value).lower()
 
 
 def without_surrogates(text: str) -> str:
@@ -141,24 +253,30 @@ def without_surrogates(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
 
-def _locate(line: Line, name: str) -> list[Located]:
-    if name == _TOPIC:
-        return [(line.topic, ())]
-    fields = line.fields
-    found = _locate_in(fields, (), name)
-    for nested in NESTED:
-        if nested in fields:
-            found += _locate_in(fields[nested], (nested,), name)
-    if type(body := fields.get(MESSAGE)) is dict:  # a structured body of OTLP
-        found += _locate_in(body, (MESSAGE,), name)
-    if name == _KEY and line.key is not None:
-        found.append((_decoded(line.key), ()))
-    if line.headers:
-        wanted = name.removeprefix(_HEADERS)
-        for header, value in line.headers:
-            if header == wanted and value is not None:
-                found.append((_decoded(value), ()))
-    return found
+def _hides_values(text: str) -> bool:
+    """True if a text may have escapes, or a message that journald wrote as an array of bytes."""
+    return "\\" in text or '"MESSAGE"' in text
+
+
+def _values(root: Any) -> Iterator[str]:
+    pending = [root]
+    while pending:
+        value = pending.pop()
+        if isinstance(value, str):
+            yield value
+        elif type(value) is dict:
+            pending += value.values()
+        elif isinstance(value, list):
+            pending += value
+        else:
+            yield as_text(value)
+
+
+def _has_value(found: list[Located]) -> bool:
+    for value, _ in found:  # noqa: SIM110 (a generator takes three times as long)
+        if value is not None and type(value) is not dict:
+            return True
+    return False
 
 
 def _locate_in(root: Any, root_path: tuple[str, ...], name: str) -> list[Located]:
@@ -167,13 +285,16 @@ def _locate_in(root: Any, root_path: tuple[str, ...], name: str) -> list[Located
     if "." not in name and type(root) is dict:  # The usual case needs no stack.
         if name not in root:
             return []
-        if type(root[name]) is not list:
+        if not isinstance(root[name], list):
             return [(root[name], (*root_path, name))]
     found = []
     pending: list[tuple[Any, Path, str | None]] = [(root, root_path, name)]
     while pending:
         value, path, rest = pending.pop()
-        if type(value) is list:
+        if type(value) is Repeated:
+            pending += [(element, None, rest) for element in reversed(value[1:])]
+            pending.append((value[0], path if rest is None else None, rest))
+        elif type(value) is list:
             pending += [(element, None, rest) for element in reversed(value)]
         elif rest is None:
             found.append((value, path))

@@ -1,43 +1,57 @@
-"""The names that logging libraries use for severity levels, and the level of a line."""
+"""Determines the level of a line."""
 
-from millstream_server.logs.line.fields import Field, Line, as_text
-from millstream_server.logs.line.folding import fold
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from millstream_server.logs.line.fields import Field, Line, Located, as_text
+from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.level_names import LEVELS, RANKS, rank_of
+from millstream_server.logs.line.formats.table import JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.line.layers import JSON, Layer, by_precedence
+
+__all__ = [
+    "CODED_LEVELS",
+    "LEVEL",
+    "LEVELS",
+    "Sign",
+    "level_name",
+    "level_signs",
+    "line_rank",
+    "rank_of",
+    "usual_name",
+]
 
 LEVEL = Field("level")
-#: From the lowest level to the highest. The first name of a level is its usual one.
-LEVELS = (
-    ("trace",),
-    ("debug",),
-    ("info", "information", "informational"),
-    ("success",),
-    ("notice",),
-    ("warning", "warn"),
-    ("error", "err", "severe"),
-    ("critical", "crit", "fatal"),
-    ("alert",),
-    ("emergency", "emerg", "panic"),
-)
-#: The index in ``LEVELS`` for each name. OpenTelemetry divides each level into four, such as ERROR,
-#: ERROR2, ERROR3 and ERROR4.
-RANKS = {
-    name + step: rank
-    for rank, names in enumerate(LEVELS)
-    for name in names
-    for step in ("", "2", "3", "4")
+#: For each JSON key that holds a level as a number, the index in ``LEVELS`` for each number.
+CODED_LEVELS = {
+    key: {number: RANKS[level] for number, level in levels.items()}
+    for row in JSON_FORMATS
+    for key, levels in row.numbers.items()
 }
-#: The field in which a line has OpenTelemetry's number for its level.
 SEVERITY_NUMBER = "severity_number"
-#: The index in ``LEVELS`` for each severity number, as JSON writes it. A level has four numbers.
-SEVERITY_RANKS = {
-    str(4 * index + step): RANKS[name]
-    for index, name in enumerate(("trace", "debug", "info", "warn", "error", "fatal"))
-    for step in (1, 2, 3, 4)
-}
+SEVERITY_RANKS = CODED_LEVELS[SEVERITY_NUMBER]
+_DEFAULTS = [(row, RANKS[row.default_level]) for row in JSON_FORMATS if row.default_level]
 
 
-def rank_of(name: str) -> int | None:
-    """Return the index of a level in ``LEVELS``, or None if the name is not that of a level."""
-    return RANKS.get(fold(name))
+class Sign(NamedTuple):
+    """Evidence of a level in lower-case stored bytes."""
+
+    #: The mark of a format.
+    gate: bytes
+    #: A regular expression that every line of this format with such a level matches.
+    pattern: bytes
+
+
+def level_signs(ranks: Collection[int]) -> list[Sign]:
+    """Return the signs of the lines that have one of these levels, but neither its name nor its
+    number in ``CODED_LEVELS``."""
+    signs = {(row.mark, row.mark) for row, rank in _DEFAULTS if rank in ranks}
+    for row in TEXT_FORMATS:
+        if codes := row.codes:
+            wanted = "|".join(code for name, code in codes.levels.items() if RANKS[name] in ranks)
+            if wanted:
+                signs.add((codes.mark or row.mark, codes.context % f"(?:{wanted.lower()})"))
+    return [Sign(gate.encode(), pattern.encode()) for gate, pattern in sorted(signs)]
 
 
 def usual_name(name: str) -> str:
@@ -49,28 +63,71 @@ def usual_name(name: str) -> str:
 def line_rank(line: Line, field: Field) -> tuple[int | None, str]:
     """Return the rank of a line's level, and the text in the line that names the level.
 
-    A line has one rank, so that an application's own field named ``level`` cannot change it. It is
-    the first of these that is known: the field's first value, the severity number, a later value.
+    A line has one rank, so that an application's own field named ``level`` cannot change it.
     """
-    first, *later = field.texts(line) or [""]
-    if (rank := rank_of(first)) is not None:
-        return rank, first
-    if field.name == LEVEL.name and line.is_structured:
-        number = line.fields.get(SEVERITY_NUMBER)
-        if isinstance(number, str) and number in SEVERITY_RANKS:
-            return SEVERITY_RANKS[number], first
-    for text in later:
-        if (rank := rank_of(text)) is not None:
-            return rank, text
+    name = line.own_fields.get(field.name)
+    if type(name) is str and (rank := rank_of(name)) is not None:  # the usual case
+        return rank, name
+    if field.name == LEVEL.name:
+        candidates = _candidates(line)
+    else:
+        candidates = ((rank_of(text), text) for text in field.texts(line))
+    for candidate in candidates:
+        if candidate[0] is not None:
+            return candidate
     return None, ""
 
 
 def level_name(line: Line, field: Field) -> str | None:
-    """Return the name under which a line's level is shown and counted, if it has a level."""
-    if type(name := line.fields.get(field.name)) is str:  # the usual case
+    """Return the name under which a line's level is shown and counted, if it has a level. A custom
+    level keeps its name."""
+    if type(name := line.own_fields.get(field.name)) is str and name[:1].isalpha():
         return usual_name(name)
-    found = field.locate(line)
-    if found and found[0][0] is not None:
-        return usual_name(as_text(found[0][0]))
-    rank, _ = line_rank(line, field)
-    return field.first_text(line) if rank is None else LEVELS[rank][0].upper()
+    rank, text = line_rank(line, field)
+    if rank is None:
+        return field.first_text(line)
+    return usual_name(text) if text[:1].isalpha() else LEVELS[rank][0].upper()
+
+
+def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
+    """Yield the possible levels of a line, the most reliable first. A wrapper's level is late,
+    because journald and Docker give the same one to everything that a program prints."""
+    if line.json and line.own_fields:  # This usually saves parsing the message.
+        yield from _of_layer(line.json)
+    layers = by_precedence(line.layers)
+    for layer in layers:
+        if layer is not line.json and not layer.format.is_wrapper:
+            yield from _of_layer(layer)
+    yield from _named(LEVEL.locate_in_pairs(line))
+    for layer in layers:
+        if layer.format.is_wrapper:
+            yield from _of_layer(layer)
+    yield from _named(LEVEL.locate_in_envelope(line))
+
+
+def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
+    yield layer.rank, ""
+    fields = layer.fields
+    found = LEVEL.locate_in(fields, every_alias=True)
+    named = _named(found)
+    yield from named[:1]
+    # Loggers disagree about numbers, so a name beside a number is more reliable.
+    if named and named[0][1].isdigit():
+        yield from _named([(value, path) for value, path in found if path and len(path) == 1])
+    is_json = layer.format is JSON or (layer.format.is_wrapper and layer.inner_key)
+    body = fields.get("message")
+    for root in (fields, body if type(body) is dict else {}) if is_json else ():
+        for key, ranks in CODED_LEVELS.items():
+            number = root.get(key)
+            number = number[0] if type(number) is Repeated else number
+            if isinstance(number, str | int):
+                yield ranks.get(str(number)), named[0][1] if named else ""
+    yield from named[1:]
+    for row, rank in _DEFAULTS:
+        if not named and all(key in fields for key in row.keys):
+            yield rank, ""
+
+
+def _named(found: list[Located]) -> list[tuple[int | None, str]]:
+    texts = [as_text(value) for value, _ in found if isinstance(value, str | int)]
+    return [(rank_of(text), text) for text in texts]

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from millstream import CoreFields
 from millstream_server.logs.line.core_fields import interpret
-from millstream_server.logs.line.fields import ALIASES, NESTED, Line
+from millstream_server.logs.line.fields import NESTED, Line
+from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
 
@@ -69,4 +70,4 @@ def test_a_query_for_any_displayed_core_field_finds_the_line(value):
         query = parse_query(f'{name}="{shown}"')
         assert query.matches(line)
         assert Prefilter(query.required()).positions_in(line.text.encode()) != []
-    assert line.fields == line_of(value).fields
+    assert line.layers == line_of(value).layers

@@ -1,0 +1,1 @@
+"""The log formats. Only this package knows their syntax."""

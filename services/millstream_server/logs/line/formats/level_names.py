@@ -1,0 +1,29 @@
+"""The names that logging libraries use for severity levels."""
+
+import re
+
+#: From the lowest level to the highest. The first name of a level is its usual one.
+LEVELS = (
+    ("trace", "trac", "trc", "trce", "verbose", "vrb", "finer", "finest"),
+    ("debug", "debu", "dbg", "dbug", "fine"),
+    ("info", "information", "informational", "inf"),
+    ("success",),
+    ("notice",),
+    ("warning", "warn", "wrn"),
+    ("error", "err", "erro", "severe"),
+    ("critical", "crit", "fatal", "fata", "ftl", "dpanic"),
+    ("alert",),
+    ("emergency", "emerg", "panic"),
+)
+#: The index in ``LEVELS`` for each name.
+RANKS = {name: rank for rank, names in enumerate(LEVELS) for name in names}
+# The steps within a level: OpenTelemetry's ERROR2, Apache's trace8 and slog's ERROR+4.
+_STEP = re.compile(r"([a-z]{3,13})(?:[1-8]|[-+][0-9]{1,2})")
+
+
+def rank_of(name: str) -> int | None:
+    """Return the index of a level in ``LEVELS``, or None if the name is not that of a level."""
+    rank = RANKS.get(name := name.lower())
+    if rank is None and (found := _STEP.fullmatch(name := name.strip())):
+        name = found[1]
+    return RANKS.get(name) if rank is None else rank

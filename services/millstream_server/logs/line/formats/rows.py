@@ -1,0 +1,72 @@
+"""The kinds of rows in the table of formats."""
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import msgspec
+
+
+class Sample(NamedTuple):
+    """A line, with its level and some of its fields. The tests and the reference use it."""
+
+    text: str
+    level: str | None
+    fields: Mapping[str, str]
+
+
+class Format(msgspec.Struct, frozen=True, kw_only=True):
+    """A log format."""
+
+    name: str
+    title: str
+    samples: tuple[Sample, ...]
+    #: The message is another program's line, whose level and fields come first.
+    is_wrapper: bool = False
+    #: Lower-case text that every such line contains, and few other lines do. ``0`` stands for any
+    #: digit. It has no quote, slash or backslash, which JSON would escape. A search for a field or
+    #: a level that the line does not spell out skips the records without it.
+    mark: str = ""
+    #: Fields that queries find but readers need not see, such as those that the message shows.
+    routine: tuple[str, ...] = ()
+
+
+class JsonFormat(Format, frozen=True, kw_only=True):
+    """A logger that writes JSON objects."""
+
+    #: The logger's names for the core fields. They apply to every line.
+    names: Mapping[str, tuple[str, ...]] = {}
+    #: For each key that holds a level as a number, the level of each number.
+    numbers: Mapping[str, Mapping[str, str]] = {}
+    #: The keys that identify a wrapper or a line with a default level. A wrapper's line is in the
+    #: first key.
+    keys: tuple[str, ...] = ()
+    default_level: str | None = None
+
+
+class Codes(NamedTuple):
+    """Levels that a format does not write by name."""
+
+    #: The group of the pattern that holds the code.
+    group: str
+    #: A regular expression for the codes of each level.
+    levels: Mapping[str, str]
+    #: A regular expression for a code, ``%s``, among its neighbours in lower-case stored bytes.
+    context: str
+    #: Replaces the format's mark, for a format whose lines do not all have a code.
+    mark: str = ""
+
+
+class TextFormat(Format, frozen=True, kw_only=True):
+    """A format of plain text."""
+
+    #: Matches the start of a line. The rest is the message, unless a group has that name. Groups
+    #: are fields, except those that begin with ``_``. Digits after a group's name are ignored.
+    #: The group ``_pairs`` holds ``name=value`` pairs.
+    pattern: str
+    codes: Codes | None = None
+
+    @property
+    def groups(self) -> dict[str, str]:
+        """The name of the field for each group that is a field."""
+        return dict(re.findall(r"\(\?P<(([a-z][a-z_]*)\d*)>", self.pattern))

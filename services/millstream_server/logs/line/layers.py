@@ -1,0 +1,156 @@
+"""Recognizes the format of a text, and the formats of the texts within it.
+
+Each format is a *layer*. A line of nginx in Docker's log file has two: Docker's JSON, and the
+access line in its member ``log``.
+"""
+
+import re
+from functools import cache, lru_cache
+from typing import Any
+
+import msgspec
+
+from millstream_server.logs.line.formats.json_object import parse_object
+from millstream_server.logs.line.formats.level_names import RANKS
+from millstream_server.logs.line.formats.pairs import is_logfmt, parse_pairs
+from millstream_server.logs.line.formats.rows import Format, TextFormat
+from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.line.text import visible_text
+
+#: Text within more layers than this is searched for words and pairs only.
+LAYERS_MAX = 8
+MESSAGE = "message"
+#: A JSON object other than a wrapper.
+JSON = Format(name="json", title="JSON", samples=())
+#: A text that consists of pairs, of which one is its message.
+LOGFMT = Format(name="logfmt", title="logfmt", samples=())
+_MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
+_JSON_WRAPPERS = [(row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper]
+_CODES = {row.name: row.codes for row in TEXT_FORMATS if row.codes}
+
+
+class Layer(msgspec.Struct):
+    """A text, divided into fields and the text that they surround."""
+
+    format: Format
+    fields: dict[str, Any]
+    #: The wrapped line or the message.
+    inner: str | None = None
+    #: The field that holds ``inner``, if any does.
+    inner_key: str | None = None
+    #: The level that a code stands for, such as an HTTP status.
+    rank: int | None = None
+
+
+def unwrap(text: str) -> Layer | None:
+    """Return the outermost layer of a text if it is a wrapper."""
+    layer = _json_layer(text) or _text_layer(text, only_wrappers=True)
+    return layer if layer and layer.format.is_wrapper else None
+
+
+def recognize(text: str) -> Layer | None:
+    """Return the outermost layer of a text, or None if it has no known format."""
+    return _json_layer(text) or _logfmt_layer(text) or _text_layer(text, only_wrappers=False)
+
+
+def layers_from(outermost: Layer | None) -> list[Layer]:
+    """Return a layer and those within it, the outermost first."""
+    layers, layer = [], outermost
+    while layer is not None:
+        layers.append(layer)
+        if not layer.inner or len(layers) == LAYERS_MAX:
+            break
+        text = visible_text(layer.inner)
+        outer, layer = layer, recognize(text)
+        if layer and layer.format.is_wrapper and not _may_hold(outer, layer):
+            break
+        if layer and layer.inner == text:  # The format only describes its text.
+            return layers if layer == outer else [*layers, layer]
+    return layers
+
+
+def by_precedence(layers: list[Layer]) -> list[Layer]:
+    """Return a program's own layers from the outside, and then its wrappers from the inside."""
+    if len(layers) < 2:
+        return layers
+    wrappers = [layer for layer in reversed(layers) if layer.format.is_wrapper]
+    return [layer for layer in layers if not layer.format.is_wrapper] + wrappers
+
+
+def _may_hold(outer: Layer, wrapper: Layer) -> bool:
+    """In a program's own message, ``cart | no stock`` is not the prefix of a container."""
+    return outer.format.is_wrapper or "time" in wrapper.fields or "level" not in outer.fields
+
+
+def object_layer(fields: dict[str, Any]) -> Layer:
+    """Return the layer for the members of a JSON object."""
+    for key, keys, row in _JSON_WRAPPERS:
+        if key in fields and fields.keys() >= keys:
+            if type(fields[key]) is list:
+                fields[key] = _from_bytes(fields[key])
+            if type(fields[key]) is str:
+                return Layer(row, fields, fields[key], key)
+    return _with_message(JSON, fields)
+
+
+def _with_message(row: Format, fields: dict[str, Any]) -> Layer:
+    for key in _MESSAGE_KEYS:
+        if type(message := fields.get(key)) is str:
+            return Layer(row, fields, message, key)
+    return Layer(row, fields)
+
+
+def _from_bytes(numbers: list[Any]) -> str | list[Any]:
+    """journald writes a message with control characters as an array of bytes."""
+    try:
+        return visible_text(bytes(map(int, numbers)).decode("utf-8", "replace"))
+    except (TypeError, ValueError):
+        return numbers
+
+
+def _json_layer(text: str) -> Layer | None:
+    try:
+        fields = parse_object(text)
+    except RecursionError:
+        return None
+    return None if fields is None else object_layer(fields)
+
+
+def _logfmt_layer(text: str) -> Layer | None:
+    if "=" not in text or not is_logfmt(text):
+        return None
+    layer = _with_message(LOGFMT, parse_pairs(text)[0])
+    return layer if layer.inner else None
+
+
+def _text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
+    for pattern, row, groups in _patterns(only_wrappers):
+        if found := pattern.match(text):
+            fields = {
+                name: value for group, name in groups if (value := found[group]) and value != "-"
+            }
+            if "_pairs" in pattern.groupindex and found["_pairs"]:
+                fields = parse_pairs(found["_pairs"])[0] | fields
+            inner = fields.pop(MESSAGE, None) or text[found.end() :]
+            rank = _rank(row.name, found[row.codes.group]) if row.codes else None
+            return Layer(row, fields, inner, None, rank)
+    return None
+
+
+@cache  # Compiling on first use keeps the start of a node and of a command fast.
+def _patterns(
+    only_wrappers: bool,
+) -> list[tuple[re.Pattern[str], TextFormat, list[tuple[str, str]]]]:
+    return [
+        (re.compile(row.pattern, re.ASCII | re.DOTALL), row, list(row.groups.items()))
+        for row in TEXT_FORMATS
+        if row.is_wrapper or not only_wrappers
+    ]
+
+
+@lru_cache(maxsize=1024)
+def _rank(format_name: str, code: str | None) -> int | None:
+    for level, codes in _CODES[format_name].levels.items():
+        if code and re.fullmatch(codes, code):
+            return RANKS[level]
+    return None

@@ -1,0 +1,63 @@
+"""Finds the time of a line without parsing all of its fields."""
+
+import re
+from datetime import tzinfo
+from typing import Any
+
+import msgspec
+
+from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.logs.line.layers import layers_from, recognize
+from millstream_server.logs.line.text import visible_text
+from millstream_server.logs.line.times import TIME, matched_time_ns, parse_time_ns
+
+_KEYS = ("time", *ALIASES["time"])
+_Times = msgspec.defstruct(
+    "_Times",
+    [
+        (f"key{index}", Any, msgspec.field(default=None, name=key))
+        for index, key in enumerate(_KEYS)
+    ],
+)
+_decode_times = msgspec.json.Decoder(_Times, float_hook=str).decode
+_NAMED = rf'(?:{"|".join(_KEYS)}|t)="?'
+# The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
+_BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
+_LATER_PAIR = re.compile(rf" {_NAMED}")
+_MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5})")
+
+
+def line_time_ns(text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
+    """Return the time of a line in nanoseconds since 1970, or None if it has none.
+
+    The outermost time applies. A time that a message merely mentions does not.
+    ``zone`` and ``reference_ns`` are those of ``parse_time_ns``.
+    """
+    if text[:1] == "{":
+        try:
+            for value in msgspec.structs.astuple(_decode_times(text)):
+                if value and (time_ns := parse_time_ns(str(value), zone, reference_ns)):
+                    return time_ns
+        except (ValueError, RecursionError):
+            pass  # The full parser accepts more.
+    else:
+        before = _BEFORE_TIME.match(text)
+        if found := (before and TIME.match(text, before.end())) or TIME.match(text):
+            return matched_time_ns(found, zone, reference_ns)
+    if not _MAY_HAVE_TIME.search(text):
+        return None
+    return _time_in_layers(visible_text(text), zone, reference_ns)
+
+
+def _time_in_layers(text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
+    for layer in layers_from(recognize(text)):
+        for value in filter(None, map(layer.fields.get, _KEYS)):
+            first = value[0] if type(value) is Repeated else value
+            if isinstance(first, str | int) and (
+                time_ns := parse_time_ns(str(first), zone, reference_ns)
+            ):
+                return time_ns
+    pair = _LATER_PAIR.search(text.partition("\n")[0])
+    found = pair and TIME.match(text, pair.end())
+    return matched_time_ns(found, zone, reference_ns) if found else None

@@ -1,0 +1,143 @@
+"""Parses the notations in which logs write a date with a time of day."""
+
+import re
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from functools import lru_cache
+
+SECOND_NS = 1_000_000_000
+_DAY_NS = 86_400 * SECOND_NS
+_MONTHS = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
+_MONTH = f"(?:{'|'.join(_MONTHS)})"
+# Ambiguous abbreviations, such as CST, BST and IST, are absent: they mean the reader's zone.
+_ZONE_HOURS = {
+    "Z": 0,
+    "UTC": 0,
+    "GMT": 0,
+    "WET": 0,
+    "WEST": 1,
+    "CET": 1,
+    "CEST": 2,
+    "EET": 2,
+    "EEST": 3,
+    "MSK": 3,
+    "HKT": 8,
+    "JST": 9,
+    "KST": 9,
+    "AEST": 10,
+    "AEDT": 11,
+    "NZST": 12,
+    "NZDT": 13,
+    "EST": -5,
+    "EDT": -4,
+    "MST": -7,
+    "MDT": -6,
+    "PST": -8,
+    "PDT": -7,
+}
+_CLOCK = r"(?P<hour>\d\d?):(?P<minute>\d\d?):"
+# Each notation up to the seconds. If several fit, the first that gives a valid date applies.
+_MINUTES = (
+    r"(?P<year>\d{4})[-/.](?P<month>\d\d)[-/.](?P<day>\d\d)(?:[T_-]| - |  ?)"
+    r"(?P<hour>\d\d?)[:.](?P<minute>\d\d)[:.]",
+    rf"(?P<day>\d\d?)[-/ ](?P<month>{_MONTH})[-/ ](?P<year>\d{{4}})[: ]{_CLOCK}",
+    rf"(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(?P<month>{_MONTH})  ?(?P<day>\d\d?)"
+    rf"(?:,? (?P<year>\d{{4}}))? {_CLOCK}",
+    rf"(?P<month>\d\d?)/(?P<day>\d\d?)/(?P<year>\d{{4}}),? {_CLOCK}",
+    rf"(?P<day>\d\d?)[-/.](?P<month>\d\d?)[-/.](?P<year>\d{{4}}),? {_CLOCK}",
+    rf"(?P<year>\d\d)[-/](?P<month>\d\d)[-/](?P<day>\d\d) {_CLOCK}",
+    r"(?P<year>(?:20)?\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)[-T ]"
+    r"(?P<hour>\d\d|\d(?=:)):?(?P<minute>\d\d|\d(?=:)):?",
+    rf"(?P<month>[01]\d)[-.]?(?P<day>[0-3]\d) {_CLOCK}",
+)
+_GROUP = re.compile(r"\((?:\?P<\w+>|(?!\?))")
+_ANY_MINUTE = _GROUP.sub("(?:", "|".join(_MINUTES))
+_ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
+# ctime writes the year last. In other notations, such a number is usually a process id.
+_CTIME = r"(?=(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )"
+_SECONDS = rf"([0-6]?\d)(?!\d)(?:[.,:](\d{{1,9}}))?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST)\b)?"
+#: Matches a time for ``matched_time_ns``.
+TIME = re.compile(rf"({_ANY_MINUTE}){_SECONDS}(?: (\d{{4}})\b)?", re.ASCII)
+#: A regular expression for a time, without groups.
+TIME_SYNTAX = _GROUP.sub(
+    "(?:",
+    rf"(?>{_CTIME}(?:{_MINUTES[2]}){_SECONDS}(?: \d{{4}}\b)?|(?:{_ANY_MINUTE}){_SECONDS})",
+)
+# Seconds, milliseconds, microseconds or nanoseconds, from 2001 to 2128.
+_EPOCH = re.compile(r"([1-4]\d{9}(?:\d{3}){0,3})(?:\.(\d{1,20}))?|([1-4])\.(\d{1,20})[eE]\+?0?9")
+_LEAP_YEAR_GAP_MAX = 8
+
+
+def parse_time_ns(text: str, zone: tzinfo = UTC, reference_ns: int | None = None) -> int | None:
+    """Return the nanoseconds since 1970 for a text that is a time, or else None.
+
+    ``zone`` applies if the text has none. A time without a year gets the latest year in which it
+    is not after the day that follows ``reference_ns``.
+    """
+    found = TIME.fullmatch(text)
+    return matched_time_ns(found, zone, reference_ns) if found else _epoch_ns(text)
+
+
+def zoned_time_ns(text: str) -> int | None:
+    """Like ``parse_time_ns``, but only for a time that needs neither a zone nor a year."""
+    if found := TIME.fullmatch(text):
+        return matched_time_ns(found, UTC, None) if found[5] else None
+    return _epoch_ns(text)
+
+
+def matched_time_ns(found: re.Match[str], zone: tzinfo, reference_ns: int | None) -> int | None:
+    """Like ``parse_time_ns``, for a match of ``TIME``."""
+    minute, second, fraction, half, own_zone, year = found.groups()
+    day = None if reference_ns is None else reference_ns // _DAY_NS
+    start = _minute_start(minute, half, year, own_zone or zone, day)
+    if start is None:
+        return None
+    return start + int(second + (fraction or "").ljust(9, "0"))
+
+
+def _epoch_ns(text: str) -> int | None:
+    found = _EPOCH.fullmatch(text)
+    return int("".join(found.groups(""))[:19].ljust(19, "0")) if found else None
+
+
+@lru_cache(maxsize=1024)
+def _minute_start(
+    text: str, half: str | None, last_number: str | None, zone: tzinfo | str, day: int | None
+) -> int | None:
+    """Return the start of a minute. Consecutive lines share it, so few of them pay for this."""
+    zone = _zone(zone.strip()) if isinstance(zone, str) else zone
+    for notation in _MINUTES:
+        if not (found := re.fullmatch(notation, text)):
+            continue
+        month = int(name) if (name := found["month"]).isdigit() else _MONTHS.index(name) + 1
+        hour = int(found["hour"]) % 12 + 12 * ("P" in half) if half else int(found["hour"])
+        written = found.groupdict().get("year") or (last_number if re.match(_CTIME, text) else None)
+        for year in _years(written, day):
+            try:
+                start = datetime(
+                    year, month, int(found["day"]), hour, int(found["minute"]), tzinfo=zone
+                )
+                start_ns = int(start.timestamp()) * SECOND_NS
+            except (ValueError, OverflowError):
+                continue
+            if written or (day is not None and start_ns < (day + 2) * _DAY_NS):
+                return start_ns
+    return None
+
+
+def _years(written: str | None, reference_day: int | None) -> list[int]:
+    """Return the years that a date may have, the latest first."""
+    if written:
+        century = 0 if len(written) == 4 else 2000 if written < "69" else 1900  # as in POSIX
+        return [century + int(written)]
+    if reference_day is None:
+        return []
+    latest = 1971 + int(reference_day / 365.2425)
+    return list(range(latest, latest - _LEAP_YEAR_GAP_MAX - 2, -1))
+
+
+def _zone(text: str) -> tzinfo:
+    if text in _ZONE_HOURS:
+        return timezone(timedelta(hours=_ZONE_HOURS[text]))
+    digits = re.sub(r"\D", "", text)
+    offset = timedelta(hours=int(digits[:2]), minutes=int(digits[2:] or 0))
+    return timezone(-offset if "-" in text else offset)

@@ -1,0 +1,58 @@
+"""Every format yields its level, its time and its fields, within any wrappers."""
+
+import itertools
+import random
+from datetime import UTC
+
+import pytest
+
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.line.layers import LAYERS_MAX, recognize
+from millstream_server.logs.line.levels import LEVEL, level_name
+from millstream_server.logs.line.line_time import line_time_ns
+from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS, check_line
+
+each_sample = pytest.mark.parametrize("sample", SAMPLES, ids=range(len(SAMPLES)))
+
+
+def line_of(text):
+    return Line("logs", None, text.encode(), ())
+
+
+@pytest.mark.parametrize("row", TEXT_FORMATS, ids=lambda row: row.name)
+def test_no_earlier_format_takes_the_samples_of_a_row(row):
+    assert {recognize(sample.text).format.name for sample in row.samples} == {row.name}
+
+
+@each_sample
+def test_a_sample_has_its_level_its_time_and_its_fields(sample):
+    line = line_of(sample.text)
+    assert level_name(line, LEVEL) == (sample.level and sample.level.upper())
+    for name, value in sample.fields.items():
+        assert Field(name).shown_texts(line) == [value]
+    if len(Field("time").first_text(line) or "") > len("12:00:00.123"):
+        assert line_time_ns(sample.text, UTC, SAMPLE_SECOND * 10**9) // 10**9 == SAMPLE_SECOND
+
+
+@each_sample
+def test_a_sample_keeps_its_level_and_its_fields_within_two_wrappers(sample):
+    for outer, inner in itertools.permutations([str, *WRAPPERS.values()], 2):
+        line = line_of(outer(inner(sample.text)))
+        if sample.level:
+            assert level_name(line, LEVEL) == sample.level.upper(), line.text
+        for name, value in sample.fields.items():
+            assert value in Field(name).texts(line), line.text
+
+
+def test_text_within_too_many_layers_keeps_its_pairs():
+    line = line_of("a | " * 1000 + "user=kim")
+    assert (len(line.layers), Field("user").texts(line)) == (LAYERS_MAX, ["kim"])
+
+
+def test_spliced_samples_raise_no_exception():
+    rng = random.Random(1)
+    texts = [wrap(sample.text) for sample in SAMPLES for wrap in (str, *WRAPPERS.values())]
+    for _ in range(3000):
+        first, second = rng.sample(texts, 2)
+        check_line((first[: rng.randrange(120)] + second[rng.randrange(120) :]).encode())
