@@ -239,6 +239,9 @@ bench/small: setup ## Compare the cost of small requests with an earlier version
 bench/search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS ONLY
 	@$(BIN)/python -m tools.benchmarks.search
 
+bench/otlp: setup ## Compare a broker's CPU time per OTLP line with an earlier version: BASELINE REPEAT SECONDS
+	@$(BIN)/python -m tools.benchmarks.otlp
+
 bench/console: setup ## Measure the console's size, its load time in a large cluster, and a live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
 	@$(BIN)/python -m tools.benchmarks.console
 

@@ -31,6 +31,9 @@ _LOG_FILES_OPEN_MAX = 4_000
 # The default number of search workers on a large machine. On a small one, they leave a processor
 # free, because even low-priority work on all processors delays the producers' syncs.
 _SEARCH_WORKERS_MAX = 4
+# The event loop cannot keep more conversion workers busy. There are at least two, so that one huge
+# record does not delay other senders.
+_CONVERSION_WORKERS_MAX = 4
 # The prefixes of the settings that clients may read. They cover topics and groups, and exclude
 # paths.
 _SHOWN_KEYS = (
@@ -193,6 +196,7 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         scrub_bytes_per_s=config.log_scrub_bytes_per_second,
         compaction_interval_ms=config.log_cleaner_backoff_ms,
         compaction_keys_max=config.log_cleaner_dedupe_buffer_size // ENTRY_BYTES,
+        conversion_workers=max(2, min(_CONVERSION_WORKERS_MAX, processors)),
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,
         metrics_level=config.metrics_level,

@@ -94,6 +94,7 @@ class BrokerConfig(Struct, frozen=True):
 
     # The number of processes that scan for searches, and of searches that run at once.
     search_workers: int = 2
+    conversion_workers: int = 2
     searches_max: int = 32
     # The most stored bytes that a worker scans in one task of a search for the newest hits.
     search_chunk_bytes: int = 4 * _MIB
