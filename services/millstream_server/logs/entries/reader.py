@@ -73,6 +73,8 @@ class EntryReader:
     ) -> None:
         #: The number of returned entries that stated their time.
         self.timed_count = 0
+        #: The size of the unfinished line at the last ``finish``.
+        self.unfinished_bytes = 0
         self._bytes_max = entry_bytes_max
         self._splitter = LineSplitter(max(entry_bytes_max, ENTRY_BYTES_MAX), encoding, position)
         self._timeline = Timeline(zone)
@@ -108,7 +110,11 @@ class EntryReader:
 
     def finish(self, now_ms: int) -> list[Entry]:
         """Return everything, including an unfinished line. More bytes may still be fed."""
-        self._add_lines(self._splitter.finish(), now_ms)
+        lines = self._splitter.finish()
+        self._add_lines(lines, now_ms)
+        starts = [offset for offset, _ in lines[-1:]]
+        starts += [pieces.offset for pieces in self._partial.values()]
+        self.unfinished_bytes = self._splitter.offset - min(starts) if starts else 0
         for stream in list(self._partial):
             self._end_partial(stream, now_ms)
         return self.flush(now_ms)

@@ -1,0 +1,61 @@
+"""What ``ship`` remembers about a file. These structures are stored, so their names are fixed."""
+
+from hashlib import blake2b
+
+import msgspec
+
+#: A mark covers this many bytes before its offset.
+MARK_BYTES = 1024
+
+
+class Mark(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A place in a file's uncompressed content, recognizable by the bytes before it."""
+
+    offset: int
+    digest: str
+    # The size of the line that ends here, if it was sent without a line ending.
+    unfinished_bytes: int = 0
+
+
+class Version(msgspec.Struct, frozen=True):
+    """The attributes of a file that show whether it has changed."""
+
+    inode: int
+    size: int
+    modified_ns: int
+
+
+class Position(msgspec.Struct):
+    """How much of one file's content was acknowledged. It follows the content through rotation."""
+
+    # The pattern that selected the file, and the headers of its records.
+    pattern: str
+    name: str
+    service: str
+    # Where the content was last seen.
+    path: str
+    version: Version
+    head: Mark
+    # The last one is the position. The earlier ones recognize a copy that lacks the last lines.
+    marks: list[Mark] = []
+    # True if the content states a time, so that equal content elsewhere is no coincidence.
+    is_distinctive: bool = False
+    # True if all of ``version`` was acknowledged.
+    is_complete: bool = False
+    # When the content disappeared, in seconds since 1970.
+    missing_since_s: float | None = None
+
+
+class LogState(msgspec.Struct):
+    """The positions of a live file and its rotated files."""
+
+    # The pattern that selected the live file, if any.
+    pattern: str | None = None
+    # Rotated files up to this modification time predate the first run, and are not sent unasked.
+    history_ns: int = 0
+    positions: list[Position] = []
+
+
+def mark_after(data: bytes, offset: int, unfinished_bytes: int = 0) -> Mark:
+    """Return the mark at ``offset``, which is where ``data`` ends."""
+    return Mark(offset, blake2b(data[-MARK_BYTES:], digest_size=12).hexdigest(), unfinished_bytes)

@@ -1,0 +1,78 @@
+"""Reports the problems of shipping files as they occur, and the totals at the end."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+
+from millstream_server.cli.invocation.output import Output
+from millstream_server.logs.entries.reader import Entry
+
+_REMEMBERED_MAX = 100_000
+
+
+class Report:
+    """Prints each distinct message once, and counts what was sent."""
+
+    def __init__(self, output: Output) -> None:
+        #: True if some lines could not be sent.
+        self.has_failed = False
+        self.records = 0
+        self.files = 0
+        #: The files of which an earlier run sent a part or all.
+        self.resumed_files = 0
+        self._output = output
+        self._printed: set[str] = set()
+        self._span_ms: tuple[int, ...] = ()
+
+    def note(self, text: str) -> None:
+        """Explain something that needs no action."""
+        if not self._output.quiet:
+            self.warn(text)
+
+    def warn(self, text: str) -> None:
+        """Report a problem, even with -q."""
+        if text not in self._printed:
+            if len(self._printed) >= _REMEMBERED_MAX:
+                self._printed.clear()
+            self._printed.add(text)
+            self._output.warn(f"millstream: {text}")
+
+    def fail(self, text: str) -> None:
+        """Report that lines are not sent."""
+        self.has_failed = True
+        self.warn(text)
+
+    def gap(self, text: str, *, is_certain: bool) -> None:
+        """Report lost lines, even if the same happened before."""
+        self.has_failed |= is_certain
+        self._output.warn(f"millstream: {'gap' if is_certain else 'possible gap'}: {text}")
+
+    def add_times(self, entries: Sequence[Entry]) -> None:
+        """Widen the time range of the summary."""
+        times = [*self._span_ms, *[entry.timestamp_ms for entry in entries]]
+        self._span_ms = min(times), max(times)
+
+    def summarize(self, topic: str, *, dry_run: bool) -> None:
+        """Print the totals, and a command that finds the records."""
+        output = self._output
+        if not output.prints_tables:
+            output.show({"topic": topic, "records": self.records, "files": self.files})
+        origin = f" from {counted(self.files, 'file')}" if self.records else ""
+        verb = "would send" if dry_run else "sent"
+        output.note(f"{verb} {counted(self.records, 'record')}{origin} to {topic}")
+        if self.resumed_files:
+            output.note(
+                f"skipped the lines of {counted(self.resumed_files, 'file')} that were already "
+                "sent; --again sends them again"
+            )
+        if self.records and not dry_run:
+            since, until = _iso(self._span_ms[0]), _iso(self._span_ms[1] + 1000)
+            output.note(f"to see them: millstream search {topic} --since {since} --until {until}")
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a count with its noun: "1 file" or "2 files"."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def _iso(time_ms: int) -> str:
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -1,0 +1,358 @@
+"""Keeps track of which file holds which content, as one log is rotated.
+
+A position stays with its inode while that holds the marked bytes. Otherwise it moves to a file
+that has them, which covers copytruncate and compression. In doubt, a file is sent again.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from millstream_server.cli.ship.files.content import Content, id_of, version_of
+from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
+from millstream_server.cli.ship.files.docker import container_name
+from millstream_server.cli.ship.files.names import service_of_path, without_compression
+from millstream_server.cli.ship.files.positions import (
+    MARK_BYTES,
+    LogState,
+    Mark,
+    Position,
+    Version,
+    mark_after,
+)
+from millstream_server.cli.ship.files.source import ABANDONED_S, ContentChanged, Source
+from millstream_server.logs.entries.encodings import is_binary
+from millstream_server.logs.entries.reader import EntryReader
+
+# The steps of one rotation are at most this far apart.
+_ROTATION_S = 3.0
+# The position of missing content is kept, in case that its file system returns.
+_MISSING_S_MAX = 24 * 3600
+_MISSING_COUNT_MAX = 100
+
+
+class RotatedLog:
+    """A live file and its rotated files."""
+
+    def __init__(self, context: Context, live_path: str, state: LogState) -> None:
+        #: True if a file changed during its use, so that reading must wait for a new listing.
+        self.is_stale = False
+        self._context = context
+        self._live_path = live_path
+        self._state = state
+        self._sources = [Source(context, live_path, position) for position in state.positions]
+        # The sources that this run sends.
+        self._selected: set[Source] = set()
+        self._unreported: set[Source] = set()
+        self._unreadable: set[Source] = set()
+        self._files: list[File] = []
+        self._ignored: dict[str, Version] = {}
+
+    @property
+    def state(self) -> LogState | None:
+        """What to store, or None if nothing remains of the log."""
+        self._state.positions = [source.position for source in self._sources]
+        return self._state if self._sources or self._files else None
+
+    @property
+    def is_busy(self) -> bool:
+        """True if lines remain to be sent."""
+        return any(source.has_unread or source.holds_lines for source in self._readable())
+
+    def locate(self, listing: Listing, now_s: float) -> None:
+        """Check that each known content is still in its file, under whatever name."""
+        self.is_stale = False
+        self._unreadable.clear()
+        had_files, self._files = bool(self._files), listing.files_of(self._live_path)
+        if had_files != bool(self._files):
+            self._context.changed.add(self._live_path)
+        self._watch_live_file()
+        by_inode = {file.status.st_ino: file for file in self._files}
+        for source in self._sources:
+            if source.position.missing_since_s is None:
+                inode = source.position.version.inode
+                file = by_inode.get(inode) or listing.find(os.path.dirname(self._live_path), inode)
+                with self._using(source, now_s):
+                    self._locate(source, file, now_s)
+
+    def adopt(self, now_s: float) -> None:
+        """Give the remaining files a position: that of a missing content, or a new one."""
+        # A rotation may have begun after the listing, which would then lack the rotated file.
+        if self.is_stale:
+            return
+        ignored, self._ignored = self._ignored, {}
+        for file in self._files:
+            if not file.status.st_size or id_of(file.status) in self._context.claimed:
+                continue
+            version = version_of(file.status)
+            try:
+                if ignored.get(file.path) == version or self._examine(file, now_s):
+                    self._ignored[file.path] = version
+            except (FileNotFoundError, ContentChanged):
+                self.is_stale = True
+                return
+            except OSError as error:
+                if self._match_of(file):
+                    self._context.report.fail(f"cannot read {file.path}: {error.strerror}")
+        self._handle_missing(now_s)
+
+    def read(self, now_s: float) -> bool:
+        """Send a portion of the oldest file with unread lines. Returns False if there is none."""
+        sources = [] if self.is_stale else list(self._readable())
+        for index, source in enumerate(sources):
+            if not source.has_unread:
+                if source.holds_lines:
+                    source.release_quiet(now_s)
+                continue
+            if source.is_new:
+                for older in sources[:index]:
+                    older.flush()
+            with self._using(source, now_s):
+                source.read(now_s)
+            return True
+        return False
+
+    def flush(self) -> None:
+        """Send the held entries and report the gaps, because the run is ending."""
+        for source in self._sources:
+            if source in self._unreported and not self.is_stale:
+                self._report_gap(source)
+            elif not source.has_unread:
+                source.flush()
+
+    def close(self) -> None:
+        """Close the files."""
+        for source in self._sources:
+            source.close()
+
+    def _readable(self) -> Iterator[Source]:
+        for source in self._sources:
+            if source.file_id and source in self._selected and source not in self._unreadable:
+                yield source
+
+    @contextmanager
+    def _using(self, source: Source, now_s: float) -> Iterator[None]:
+        try:
+            yield
+        except ContentChanged:
+            self._lose(source, now_s)
+            self._unreported.add(source)
+        except OSError as error:
+            source.close()
+            self._unreadable.add(source)
+            self._context.report.fail(f"cannot read {source.position.path}: {error.strerror}")
+        source.rest()
+
+    def _lose(self, source: Source, now_s: float) -> None:
+        source.detach()
+        source.position.missing_since_s = now_s
+        self.is_stale = True
+        self._ignored.clear()
+
+    # ---- known content
+
+    def _watch_live_file(self) -> None:
+        if not self._files or (live := self._files[-1]).path != self._live_path or not live.match:
+            return
+        if self._state.pattern is None:
+            times = (file.status.st_mtime_ns for file in self._files[:-1])
+            self._state.history_ns = max(times, default=0)
+        self._state.pattern = live.match.pattern
+
+    def _locate(self, source: Source, file: File | None, now_s: float) -> None:
+        position = source.position
+        if file is not None:
+            path, status = file.path, file.status
+        elif source.content is not None:
+            path, status = position.path, source.content.status()
+        else:
+            raise ContentChanged
+        has_changed = version_of(status) != position.version
+        if source.file_id is None:
+            # A new file may have been given the inode of a deleted one.
+            is_related = file in self._files or position.is_distinctive or not has_changed
+            if id_of(status) in self._context.claimed or not is_related:
+                raise ContentChanged
+            source.claim(status)
+        old_path, position.path = position.path, path
+        try:
+            if has_changed:
+                if source.content is not None and source.content.is_compressed:
+                    source.close()
+                source.verify()
+        finally:
+            position.path = old_path
+        source.observe(path, status)
+        self._select(source, file.match if file else None)
+        is_quiet = not source.has_unread and abs(now_s - source.active_s) >= ABANDONED_S
+        if status.st_nlink == 0 and is_quiet:
+            source.finish()
+            self._lose(source, now_s)
+
+    def _select(self, source: Source, match: Match | None) -> None:
+        position, context = source.position, self._context
+        if source in self._selected:
+            return
+        if match:
+            position.pattern = match.pattern
+        elif not (position.pattern in context.patterns or self._state.pattern in context.patterns):
+            return
+        self._selected.add(source)
+        if match and not source.is_new:
+            if context.again:
+                source.restart()
+            else:
+                context.report.resumed_files += 1
+        source.open()
+
+    # ---- unknown files
+
+    def _match_of(self, file: File) -> Match | None:
+        """Return how a file is selected. A file that was live after the first run counts too."""
+        pattern = self._state.pattern
+        if file.match or pattern is None or pattern not in self._context.patterns:
+            return file.match
+        is_recent = file.status.st_mtime_ns > self._state.history_ns
+        return Match(pattern, self._live_path) if is_recent else None
+
+    def _examine(self, file: File, now_s: float) -> bool:
+        """Give a file a position if it needs one. Returns True to ignore it until it changes."""
+        context, match = self._context, self._match_of(file)
+        missing = [source for source in self._sources if source.file_id is None]
+        if not (match or missing):
+            return True
+        with closing(Content(file.path)) as content:
+            if id_of(content.status()) != id_of(file.status):
+                raise ContentChanged
+            is_recent = context.follow and abs(now_s - file.status.st_mtime) < _ROTATION_S
+            if is_recent and content.is_compressed and content.is_corrupt():
+                return False  # It is still being written.
+            for source in sorted(missing, key=lambda source: -source.marks[-1].offset):
+                if marks := self._marks_in(source, file, content, now_s):
+                    self._attach(source, file, marks, now_s)
+                    return False
+            if match is None:
+                return True
+            head = content.read(0, MARK_BYTES)
+            if not (head or content.corruption):
+                return True
+            if is_binary(head):
+                report = context.report.fail if match.pattern == match.name else context.report.warn
+                report(f"skipped {file.path}, because it is binary, not text")
+                return True
+            if original := self._original_of(file, content, now_s):
+                if is_recent:
+                    return False
+                if original != self._live_path or _states_time(head, now_s):
+                    context.report.note(f"skipped {file.path}, because it is a copy of {original}")
+                    return True
+            self._add(file, match, content, head, now_s)
+        return False
+
+    def _marks_in(self, source: Source, file: File, content: Content, now_s: float) -> list[Mark]:
+        """Return the marks of a missing content up to the last one that the file has."""
+        position, marks = source.position, source.marks
+        was_rotated = (
+            file.path != self._live_path
+            and now_s - (position.missing_since_s or now_s) < _ROTATION_S
+            and without_compression(position.path) == position.path
+            and (position.path == self._live_path or content.is_compressed)
+        )
+        is_unchanged = file.status.st_mtime_ns == position.version.modified_ns
+        if not (was_rotated or is_unchanged or position.is_distinctive):
+            return []
+        if not content.has(position.head):
+            return []
+        found = [mark for mark in marks if content.has(mark)]
+        if found and found[-1] == marks[-1]:
+            return marks
+        # With copytruncate, the lines that were read just before the truncation are in no copy.
+        return found if was_rotated and not content.read(marks[-1].offset - 1, 1) else []
+
+    def _original_of(self, file: File, content: Content, now_s: float) -> str | None:
+        """Return the path of a file that is sent, and of which this one is a copy or its start."""
+        paths = {without_compression(file.path), self._live_path} - {file.path}
+        for other in self._files:
+            is_sent = id_of(other.status) in self._context.claimed or other.match
+            if other.path in paths and is_sent:
+                with suppress(PermissionError), closing(Content(other.path)) as original:
+                    if content.read(0, 1) and content.is_start_of(original):
+                        return other.path
+        for source in self._readable():
+            held = source.content
+            if held and content.is_compressed and not held.status().st_nlink:
+                if content.is_start_of(held):
+                    return f"the deleted {source.position.path}"
+            elif source.position.path == self._live_path:
+                with self._using(source, now_s):
+                    source.verify()  # It may have been truncated since the listing.
+        if self.is_stale:
+            raise ContentChanged
+        return None
+
+    def _add(self, file: File, match: Match, content: Content, head: bytes, now_s: float) -> None:
+        context, version = self._context, version_of(file.status)
+        service = (
+            container_name(file.path, context.report) if not context.options.service else None
+        ) or service_of_path(match.name)
+        position = Position(*match, service, file.path, version, mark_after(head, len(head)))
+        for moved in context.known.moved(head):
+            is_same = moved.is_distinctive or moved.version == version
+            if is_same and moved.marks and content.has(moved.marks[-1]):
+                position.marks, position.is_distinctive = moved.marks, moved.is_distinctive
+        source = Source(context, self._live_path, position)
+        # A newly found rotated file is older than a live file that is still unread.
+        index = len(self._sources)
+        order = age_order(file.path, self._live_path)
+        while index and (last := self._sources[index - 1]).is_new:
+            if age_order(last.position.path, self._live_path) <= order:
+                break
+            index -= 1
+        self._sources.insert(index, source)
+        self._attach(source, file._replace(match=match), source.marks, now_s)
+
+    def _attach(self, source: Source, file: File, marks: list[Mark], now_s: float) -> None:
+        self._unreported.discard(source)
+        self._context.changed.add(self._live_path)
+        source.attach(file.path, file.status, marks)
+        with self._using(source, now_s):
+            self._select(source, file.match)
+            source.open()
+
+    # ---- missing content
+
+    def _handle_missing(self, now_s: float) -> None:
+        missing = [source for source in self._sources if source.file_id is None]
+        for newer_count, source in enumerate(reversed(missing)):
+            source.finish()
+            missing_s = abs(now_s - (source.position.missing_since_s or now_s))
+            if missing_s < _ROTATION_S:
+                continue
+            if source in self._unreported:
+                self._report_gap(source)
+            if missing_s > _MISSING_S_MAX or newer_count >= _MISSING_COUNT_MAX:
+                self._sources.remove(source)
+                self._selected.discard(source)
+                self._context.changed.add(self._live_path)
+
+    def _report_gap(self, source: Source) -> None:
+        self._unreported.remove(source)
+        self._context.changed.add(self._live_path)
+        position, offset = source.position, source.marks[-1].offset
+        is_compressed = without_compression(position.path) != position.path
+        is_certain = source.has_unread and (is_compressed or position.version.size > offset)
+        if is_certain or position.path == self._live_path:
+            event = "truncated or replaced" if os.path.exists(position.path) else "removed"
+            self._context.report.gap(
+                f"{position.path} was {event}, and no rotated copy was found; "
+                f"{'the' if is_certain else 'any'} lines after byte {offset} are lost",
+                is_certain=is_certain,
+            )
+
+
+def _states_time(head: bytes, now_s: float) -> bool:
+    reader = EntryReader()
+    reader.feed(head, int(now_s * 1000))
+    reader.finish(int(now_s * 1000))
+    return reader.timed_count > 0

@@ -1,0 +1,147 @@
+"""Delivers the entries of files to the cluster. During an outage, the files are the buffer."""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from time import monotonic
+from typing import NamedTuple
+
+from millstream import (
+    PermissionDeniedError,
+    Producer,
+    Receipt,
+    TimedOutError,
+    UnknownTopicError,
+)
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.logs.entries.containers import Headers, headers_bytes
+from millstream_server.logs.entries.reader import Entry
+
+_FOREVER = 2**53
+_RECORD_BYTES_DEFAULT = 1024 * 1024
+_PENDING_BYTES_MAX = 16 * 1024 * 1024
+_PENDING_PORTIONS_MAX = 4096
+_SETTINGS = {
+    "compression.type": "zstd",
+    "linger.ms": 20,
+    "max.request.size": 15 * 1024 * 1024,
+    # The limit above applies instead, so that sending never blocks and rotation is still followed.
+    "buffer.memory": 2**40,
+    "delivery.timeout.ms": _FOREVER,
+    "metadata.max.age.ms": _FOREVER,
+}
+
+
+class _Portion(NamedTuple):
+    # One for each batch.
+    receipts: list[Receipt]
+    size: int
+    done: Callable[[], None]
+
+
+class Sender:
+    """A sink with a producer. Its methods raise MillstreamError."""
+
+    def __init__(self, invocation: Invocation, topic: str) -> None:
+        """Connect, and let the cluster create the topic."""
+        #: Identifies the cluster and the topic, even across new addresses and recreation.
+        self.destination = ""
+        self.record_bytes_max = _RECORD_BYTES_DEFAULT
+        self._topic = topic
+        self._dry_run = invocation.dry_run
+        self._pending: deque[_Portion] = deque()
+        self._pending_bytes = 0
+        self._progressed_s = monotonic()
+        self._producer: Producer = invocation.producer(_SETTINGS)
+        try:
+            self._describe(invocation)
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def is_full(self) -> bool:
+        """True if reading must pause."""
+        is_long = len(self._pending) > _PENDING_PORTIONS_MAX
+        return is_long or self._pending_bytes > _PENDING_BYTES_MAX
+
+    @property
+    def is_empty(self) -> bool:
+        """True if everything is acknowledged."""
+        return not self._pending
+
+    @property
+    def stalled_s(self) -> float:
+        """How long records have been waiting without any acknowledgement."""
+        return monotonic() - self._progressed_s if self._pending else 0.0
+
+    def send(
+        self, key: bytes, headers: Headers, entries: Sequence[Entry], done: Callable[[], None]
+    ) -> None:
+        """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
+        send, topic = self._producer.send, self._topic
+        receipts, batch = [], None
+        size = len(entries) * (len(key) + headers_bytes(headers))
+        for value, timestamp_ms, own in () if self._dry_run else entries:
+            receipt = send(topic, value, key, headers + own, None, timestamp_ms)
+            size += len(value)
+            if receipt[0] is not batch:
+                batch = receipt[0]
+                receipts.append(receipt)
+        if not self._pending:
+            self._progressed_s = monotonic()
+        self._pending.append(_Portion(receipts, size, done))
+        self._pending_bytes += size
+
+    def settle(self, timeout_s: float) -> TimedOutError | None:
+        """Process the acknowledgements in order, waiting for the first. Returns the reason why
+        records are still pending."""
+        while self._pending:
+            receipts, size, done = self._pending[0]
+            while receipts:
+                try:
+                    error = receipts[-1].exception(timeout_s) or receipts[-1].batch.error
+                except TimedOutError as reason:
+                    return reason
+                if error is not None:
+                    raise error
+                receipts.pop()
+            self._pending.popleft()
+            self._pending_bytes -= size
+            self._progressed_s, timeout_s = monotonic(), 0
+            done()
+        return None
+
+    def close(self) -> None:
+        """Disconnect. The next run sends the unacknowledged entries."""
+        self._producer.close(0)
+        for portion in self._pending:
+            for receipt in portion.receipts:
+                receipt.batch.error_of(0)  # Otherwise the producer logs them as lost.
+
+    def _describe(self, invocation: Invocation) -> None:
+        topic = self._topic
+        if not self._dry_run:
+            self._producer.partitions_for(topic)
+        with invocation.admin() as admin:
+            try:
+                (info,) = admin.describe_topics([topic])
+            except UnknownTopicError:
+                if self._dry_run:
+                    return
+                raise
+            configs = dict(info.configs)
+            with suppress(PermissionDeniedError):
+                described = admin.describe_configs([topic])[topic]
+                configs = {name: config.value for name, config in described.items()}
+        if "compact" in configs.get("cleanup.policy", ""):
+            raise UsageError(
+                f"{topic} is compacted, so it would keep only the last line of each file: choose "
+                "another --topic"
+            )
+        self.destination = f"{topic}/{info.topic_id.hex()}"
+        self.record_bytes_max = min(
+            int(configs.get("max.message.bytes", _RECORD_BYTES_DEFAULT)),
+            self._producer._config.max_request_size,
+        )

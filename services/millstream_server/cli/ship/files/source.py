@@ -1,0 +1,255 @@
+"""Reads the content of one file, and advances its position as the entries are acknowledged."""
+
+import os
+
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.ship.files.content import Content, FileId, id_of, version_of
+from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.positions import MARK_BYTES, Mark, Position, mark_after
+from millstream_server.logs.entries.containers import headers_bytes
+from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
+from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
+
+_READ_BYTES = 256 * 1024
+_MARKS_MAX = 6
+_ENTRY_BYTES_MIN = 64
+#: A line without a line ending is sent, and a deleted file is closed, after this long a silence.
+ABANDONED_S = 10.0
+_AHEAD_MS_MAX = 20 * 60_000
+_START = mark_after(b"", 0)
+
+
+class ContentChanged(Exception):
+    """The file no longer holds the bytes that were read from it."""
+
+
+class Source:
+    """The content behind one position. Methods that read raise OSError and ContentChanged."""
+
+    def __init__(self, context: Context, live_path: str, position: Position) -> None:
+        self.position = position
+        #: None while no file is known to hold the content.
+        self.file_id: FileId | None = None
+        self.content: Content | None = None
+        #: Like the position's marks, but including the unacknowledged entries.
+        self.marks = position.marks or [_START]
+        self.has_unread = not position.is_complete
+        #: When the last bytes were read.
+        self.active_s = 0.0
+        self._context = context
+        self._live_path = live_path
+        self._key = _encode(f"{context.options.host}:{live_path}")
+        self._headers = (
+            ("service", _encode(context.options.service or position.service)),
+            ("host", _encode(context.options.host)),
+            ("file", _encode(position.name)),
+        )
+        self._reader: EntryReader | None = None
+        self._offset = self.marks[-1].offset
+        # The bytes before ``_offset``, back to those that the next mark covers.
+        self._window = b""
+        self._written_ms = 0
+        self._has_sent = False
+
+    @property
+    def holds_lines(self) -> bool:
+        """True if bytes were read and not yet sent."""
+        return self._reader is not None and self._reader.position < self._offset
+
+    @property
+    def is_new(self) -> bool:
+        """True if nothing was read yet."""
+        return self._offset == 0
+
+    # ---- the file
+
+    def claim(self, status: os.stat_result) -> None:
+        """Reserve a file for this source."""
+        self.file_id = id_of(status)
+        self._context.claimed.add(self.file_id)
+
+    def attach(self, path: str, status: os.stat_result, marks: list[Mark]) -> None:
+        """Continue in a file that has the last of ``marks``."""
+        self.claim(status)
+        self.has_unread = True
+        self.marks, self._reader, self._offset = marks, None, marks[-1].offset
+        self.position.missing_since_s = None
+        self.observe(path, status)
+
+    def detach(self) -> None:
+        """Leave a file that no longer holds the content."""
+        self.close()
+        if self.file_id is not None:
+            self._context.claimed.remove(self.file_id)
+        self.file_id = None
+
+    def observe(self, path: str, status: os.stat_result) -> None:
+        """Note the file's current name and size."""
+        position, version = self.position, version_of(status)
+        if (path, version) != (position.path, position.version):
+            self._context.changed.add(self._live_path)
+        if version != position.version:
+            self.has_unread, position.is_complete = True, False
+        position.path, position.version = path, version
+
+    def open(self) -> Content:
+        """Return the open file. Call ``rest`` after using it."""
+        if self.content is None:
+            try:
+                self.content = Content(self.position.path)
+            except FileNotFoundError:
+                raise ContentChanged from None
+            self._context.spare_descriptors -= 1
+            if id_of(self.content.status()) != self.file_id:
+                self.close()
+                raise ContentChanged
+        return self.content
+
+    def rest(self) -> None:
+        """Close the file, unless keeping it open is useful and affordable."""
+        if self.content is None:
+            return
+        # Reopening a compressed file means decompressing it from the start.
+        if self.content.is_compressed and (self._reader or not self.has_unread):
+            if not self.has_unread:
+                self.close()
+        elif self._context.spare_descriptors < 0:
+            self.close()
+
+    def close(self) -> None:
+        """Close the file."""
+        if self.content is not None:
+            self.content.close()
+            self.content = None
+            self._context.spare_descriptors += 1
+
+    def verify(self) -> None:
+        """Check that the file still holds what was read."""
+        content = self.open()
+        last = mark_after(self._window, self._offset) if self._reader else self.marks[-1]
+        if not (content.has(self.position.head) and content.has(last)):
+            raise ContentChanged
+
+    # ---- reading
+
+    def restart(self) -> None:
+        """Forget that anything was sent."""
+        self.marks, self._offset, self.has_unread = [_START], 0, True
+
+    def read(self, now_s: float) -> None:
+        """Read and send one portion."""
+        content = self.open()
+        reader = self._reader or self._start(content)
+        # Reading the last bytes again in the same call detects a truncation at any moment.
+        known = self._window[-MARK_BYTES:]
+        data = content.read(self._offset - len(known), len(known) + _READ_BYTES)
+        head = self.position.head
+        if not data.startswith(known) or not (content.is_compressed or content.has(head)):
+            raise ContentChanged
+        if self._offset <= MARK_BYTES and head.offset < len(start := data[:MARK_BYTES]):
+            self.position.head = mark_after(start, len(start))
+        data = data[len(known) :]
+        if data:
+            self.active_s = now_s
+            self._offset += len(data)
+            self._window += data
+            modified_ms, now_ms = content.status().st_mtime_ns // 1_000_000, int(now_s * 1000)
+            # Some archives set every modification time to about zero.
+            self._written_ms = modified_ms if 86_400_000 < modified_ms < now_ms else now_ms
+        self.has_unread = len(data) == _READ_BYTES
+        entries = reader.feed(data, self._written_ms)
+        self._send(reader, entries)
+        if not self.has_unread and (content.is_compressed or not self._context.follow):
+            self.finish()
+            if content.corruption:
+                self._context.report.fail(
+                    f"{self.position.path}: {content.corruption}; only its first {self._offset} "
+                    "bytes of text were read"
+                )
+
+    def release_quiet(self, now_s: float) -> None:
+        """Send the held lines, if the file has been quiet for long enough."""
+        quiet_s = abs(now_s - self.active_s)  # The clock may have been set back.
+        if quiet_s >= ABANDONED_S:
+            self.finish()
+        elif quiet_s >= QUIET_S:
+            self.flush()
+
+    def flush(self) -> None:
+        """Send the held entries, but not an unfinished line."""
+        if self._reader is not None and (entries := self._reader.flush(self._written_ms)):
+            self._send(self._reader, entries)
+
+    def finish(self) -> None:
+        """Send everything that was read. If an unfinished line grows later, it is sent again as a
+        whole, because a search could miss a line that is stored in two halves."""
+        reader = self._reader
+        if reader is None:
+            return
+        entries = reader.finish(self._written_ms)
+        self._send(reader, entries, reader.unfinished_bytes)
+        self._reader, self._window = None, b""
+        if entries and not (self.position.is_distinctive or self._context.follow):
+            self._context.report.note(
+                f"{self.position.name}: found no times in the lines, so they get the time at which "
+                "the file was last modified"
+            )
+
+    def _start(self, content: Content) -> EntryReader:
+        head = content.read(0, MARK_BYTES)
+        encoding = encoding_of(head) if len(head) > 3 else None
+        self.verify()
+        mark = self.marks[-1]
+        self._offset = mark.offset
+        following = decode(content.read(mark.offset, 4), encoding or UTF_8)
+        if following and following[0] not in "\r\n":
+            self._offset -= mark.unfinished_bytes
+        self._window = content.before(self._offset)
+        limit = self._context.sink.record_bytes_max
+        space = limit - len(self._key) - headers_bytes(self._headers)
+        if space < _ENTRY_BYTES_MIN:
+            raise CommandError(f"max.message.bytes={limit} is too small for log lines")
+        self._reader = EntryReader(
+            self._context.options.zone, space, encoding=encoding, position=self._offset
+        )
+        return self._reader
+
+    def _send(self, reader: EntryReader, entries: list[Entry], unfinished_bytes: int = 0) -> None:
+        position, context, offset = self.position, self._context, reader.position
+        end = len(self._window) - (self._offset - offset)
+        start = max(0, end - MARK_BYTES)
+        if offset > self.marks[-1].offset:
+            mark = mark_after(self._window[start:end], offset, unfinished_bytes)
+            self.marks = [*self.marks[1 - _MARKS_MAX :], mark]
+        self._window = self._window[start:]
+        position.is_distinctive |= reader.timed_count > 0
+        if entries:
+            self._report(reader, entries)
+        marks, version, count = self.marks, position.version, len(entries)
+        is_corrupt = self.content is not None and self.content.corruption
+        is_complete = offset == self._offset and not (self.has_unread or is_corrupt)
+
+        def acknowledge() -> None:
+            position.marks = marks
+            position.is_complete = is_complete and version == position.version
+            context.report.records += count
+            context.changed.add(self._live_path)
+
+        context.sink.send(self._key, self._headers, entries, acknowledge)
+
+    def _report(self, reader: EntryReader, entries: list[Entry]) -> None:
+        report, name = self._context.report, self.position.name
+        report.add_times(entries)
+        report.files += not self._has_sent
+        self._has_sent = True
+        if reader.splits:
+            report.warn(
+                f"{name}: lines that exceed the topic's max.message.bytes "
+                f"({self._context.sink.record_bytes_max}) are split into several records"
+            )
+        if entries[-1].timestamp_ms > self.active_s * 1000 + _AHEAD_MS_MAX:
+            report.warn(f"{name}: some lines have times in the future; check --timezone")
+
+
+def _encode(text: str) -> bytes:
+    return decode(os.fsencode(text), UTF_8).encode()

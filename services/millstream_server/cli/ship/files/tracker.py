@@ -1,0 +1,95 @@
+"""Ships all logs of one run, and stores their positions."""
+
+import os
+from collections import deque
+
+from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.discovery import Listing
+from millstream_server.cli.ship.files.rotation import RotatedLog
+from millstream_server.cli.ship.files.store import PositionStore
+
+# Only this many logs are read at a time, because each may need a decompressor's memory.
+_TURNS_MAX = 16
+
+
+class Tracker:
+    """Its owner calls ``scan``, ``read`` and ``save`` repeatedly, with the time since 1970."""
+
+    def __init__(self, context: Context, store: PositionStore) -> None:
+        #: The live paths of the logs that another process is shipping.
+        self.locked: set[str] = set()
+        #: The patterns that select nothing.
+        self.unmatched: set[str] = set()
+        self._context = context
+        self._store = store
+        self._state_prefix = os.path.realpath(context.options.state_folder / "positions.")
+        self._logs: dict[str, RotatedLog] = {}
+        self._busy: deque[RotatedLog] = deque()
+        # Logs that these patterns selected earlier may have only rotated files now.
+        for path, state in store.load_all().items():
+            context.known.add(state.positions)
+            patterns = {state.pattern, *(position.pattern for position in state.positions)}
+            if any(pattern in context.patterns for pattern in patterns):
+                self.locked.add(path)
+
+    @property
+    def is_stale(self) -> bool:
+        """True if a log needs another scan."""
+        return any(log.is_stale for log in self._logs.values())
+
+    def scan(self, now_s: float) -> None:
+        """Look for new, changed and rotated files."""
+        self._scan(now_s)
+        if self.is_stale:
+            self._scan(now_s)
+        waiting = set(self._busy)
+        for log in reversed(self._logs.values()):
+            if log not in waiting and log.is_busy:
+                self._busy.appendleft(log)
+
+    def read(self, now_s: float) -> bool:
+        """Send one portion of one log. Returns False if nothing remains until the next scan."""
+        while self._busy:
+            log = self._busy.popleft()
+            if log.read(now_s):
+                self._busy.insert(_TURNS_MAX, log)
+                return True
+        return False
+
+    def flush(self) -> None:
+        """Send the entries that were held in case they continue."""
+        for log in self._logs.values():
+            log.flush()
+
+    def save(self) -> None:
+        """Store the acknowledged positions. Raises CommandError."""
+        changed = self._context.changed
+        states = {path: self._logs[path].state for path in changed if path in self._logs}
+        self._store.save(states)
+        changed.clear()
+        for path, state in states.items():
+            if state is None:
+                del self._logs[path]
+
+    def close(self) -> None:
+        """Close the files."""
+        for log in self._logs.values():
+            log.close()
+
+    def _scan(self, now_s: float) -> None:
+        context = self._context
+        listing = Listing(context.patterns, self._state_prefix, context.report)
+        self.unmatched = listing.unmatched
+        for path in (*listing.matches, *self.locked):
+            if path in self._logs:
+                continue
+            if (state := self._store.acquire(path)) is None:
+                self.locked.add(path)
+            else:
+                self.locked.discard(path)
+                self._logs[path] = RotatedLog(context, path, state)
+        # A renamed file may look like a new log, so every log first claims its own files.
+        for log in self._logs.values():
+            log.locate(listing, now_s)
+        for log in self._logs.values():
+            log.adopt(now_s)
