@@ -23,7 +23,7 @@ _READ_S = 5.0
 # A stop that takes longer than this is explained.
 _NOTICE_S = 1.0
 # Wrappers such as timeout(1) signal both the process and its group, which counts as one signal.
-_DUPLICATE_S = 0.25
+DUPLICATE_S = 0.25
 # Further signals are ignored for this long, so that they do not suppress the count of lost lines.
 _REPORT_S = 3.0
 _POLL_S = 0.05
@@ -76,7 +76,7 @@ class GracefulStop:
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         if not self.signal_number:
             self.signal_number = number
-            self._ignored_until_s = monotonic() + _DUPLICATE_S
+            self._ignored_until_s = monotonic() + DUPLICATE_S
             self._wakeups.put(None)
         elif monotonic() >= self._ignored_until_s:
             self.finish()

@@ -1,0 +1,1 @@
+"""Ships input that cannot be read again: stdin, and the output of a command."""
