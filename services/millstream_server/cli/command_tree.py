@@ -28,6 +28,8 @@ class Command:
     aliases: Sequence[str] = ()
     # The exit code for every error, instead of the usual ones.
     error_exit_code: int | None = None
+    # Whether the function receives ``--`` among its arguments.
+    keeps_separator: bool = False
 
 
 @dataclass(frozen=True)
@@ -45,7 +47,7 @@ COMMANDS: Sequence[Command | Group] = (
     Command("up", "up:up", Access.LOCAL),
     Command("search", "search:search", Access.READ, error_exit_code=EXIT_ERROR),
     Command("tail", "tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
-    Command("ship", "ship:ship", Access.WRITE),
+    Command("ship", "ship:ship", Access.WRITE, keeps_separator=True),
     Command("produce", "produce:produce", Access.WRITE, ("pub",)),
     Command("consume", "consume:consume", Access.WRITE, ("sub",)),
     Group(
@@ -242,6 +244,13 @@ class _CommandWithHelp(TyperCommand):
         return format_help(self, ctx.command_path)
 
 
+class _CommandWithSeparator(_CommandWithHelp):
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if "--" in args:  # The parser removes only the first one.
+            args.insert(args.index("--"), "--")
+        return super().parse_args(ctx, args)
+
+
 class _LazyCommands(Mapping[str, Any]):
     """Typer's commands by name and by alias."""
 
@@ -270,6 +279,7 @@ def _build(entry: Command | Group, name: str) -> Any:
     module, _, function_name = entry.function.partition(":")
     function = getattr(import_module(f"millstream_server.cli.commands.{module}"), function_name)
     single = typer.Typer(add_completion=False)
-    register = single.command(name, cls=_CommandWithHelp, hidden=hidden)
+    kind = _CommandWithSeparator if entry.keeps_separator else _CommandWithHelp
+    register = single.command(name, cls=kind, hidden=hidden)
     register(with_common_options(function, entry.access, entry.error_exit_code))
     return typer.main.get_command(single)

@@ -1,11 +1,13 @@
 """``millstream ship``: collects logs."""
 
 import socket
+import sys
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.ship.options import ShipOptions, default_state_folder, parse_zone
@@ -13,14 +15,15 @@ from millstream_server.cli.ship.options import ShipOptions, default_state_folder
 
 def ship(
     invocation: Invocation,
-    files: Annotated[
-        list[str],
+    inputs: Annotated[
+        list[str] | None,
         typer.Argument(
-            metavar="FILE...",
+            metavar="FILE... | -- COMMAND",
             help="Files, folders or patterns. Quote a pattern, so that it also matches new files. "
-            "`**` matches any number of folders.",
+            "`**` matches any number of folders. After `--`, a command to run. The default is "
+            "stdin.",
         ),
-    ],
+    ] = None,
     topic: Annotated[
         str,
         typer.Option(
@@ -71,17 +74,32 @@ def ship(
             "`$XDG_STATE_HOME`, or else in `~/.local/state`.",
         ),
     ] = None,
+    spool_bytes: Annotated[
+        int,
+        typer.Option(
+            "--spool-bytes",
+            metavar="N",
+            help="How much of stdin or of a command's output may wait on the disk. Beyond this, "
+            "the writer has to wait.",
+            min=1024 * 1024,
+        ),
+    ] = 1024 * 1024 * 1024,
 ) -> None:
-    """Collect logs from files.
+    """Collect logs from files, stdin or a command.
 
     Each record gets the time that its line states, and the fields `service`, `host` and `file`. A
     stack trace becomes one record. Files may be compressed or rotated. The command remembers what
     the cluster has acknowledged, so the next run sends only new lines. For example:
 
         millstream ship '/var/log/nginx/*.log' --follow
-    """
-    from millstream_server.cli.ship.files.run import ship_files
 
+    Lines from stdin or a command wait in a spool on the disk, which outlasts an outage and a
+    restart. A command keeps its input, output, signals and exit code:
+
+        ./worker 2>&1 | millstream ship --service worker
+        millstream ship -- ./worker --fast
+    """
+    files, command = _files_and_command(inputs or [])
     options = ShipOptions(
         topic,
         service,
@@ -89,4 +107,30 @@ def ship(
         parse_zone(timezone),
         state_dir or default_state_folder(),
     )
-    ship_files(invocation, options, files, follow=follow, again=again)
+    if files:
+        from millstream_server.cli.ship.files.run import ship_files
+
+        ship_files(invocation, options, files, follow=follow, again=again)
+        return
+    from millstream_server.cli.ship.pipes.run import ship_command, ship_stdin
+
+    if command:
+        ship_command(invocation, options, spool_bytes, command)
+    else:
+        ship_stdin(invocation, options, spool_bytes)
+
+
+def _files_and_command(inputs: list[str]) -> tuple[list[str], list[str]]:
+    """Return the files and the command. Both are empty for stdin. Raises UsageError."""
+    match inputs:
+        case ["--"]:
+            raise UsageError("a command must follow --, as in `millstream ship -- ./worker`")
+        case ["--", *command]:
+            return [], command
+        case ["-" | "/dev/stdin"]:
+            return [], []
+        case [] if sys.stdin is None or sys.stdin.isatty():
+            raise UsageError("name some files or a command after --, or pipe lines into ship")
+    if "--" in inputs or "-" in inputs:
+        raise UsageError("ship reads either files, stdin or a command: run it once for each")
+    return inputs, []
