@@ -1,6 +1,6 @@
 """The types in which applications receive the results of a search."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from millstream._errors.status import code_of
@@ -95,6 +95,8 @@ class SearchProgress:
     negated_hints: tuple[str, ...] = ()
     # Sentences about records that open transactions hide from the search.
     transaction_hints: tuple[str, ...] = ()
+    # The hints that say why the query cannot work on some lines, such as a field that none has.
+    warnings: tuple[str, ...] = ()
 
 
 class SearchPage(NamedTuple):
@@ -106,13 +108,18 @@ class SearchPage(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class SearchCount:
-    """The number of hits in one group."""
+    """The number of hits in one group. A line with an array is in the group of each element."""
 
     # The value of each field in `by`. It is empty for records without the field.
     values: tuple[str, ...]
     # The start of the time bucket in milliseconds since the Unix epoch. None without `every`.
     bucket_start_ms: int | None
     count: int
+    # The query `(QUERY) CONDITION` finds exactly these hits. Empty from brokers of version 0.3.0.
+    condition: str = field(default="", compare=False, repr=False)
+    # The number of hits in all groups of the time bucket, with each line counted once. None from
+    # brokers of version 0.3.0, whose groups never overlap.
+    bucket_total: int | None = field(default=None, compare=False, repr=False)
 
 
 def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
@@ -157,13 +164,20 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         tuple(progress.hints),
         tuple(progress.negated_hints),
         tuple(progress.transaction_hints),
+        tuple(progress.warnings),
     )
 
 
 def count_from_proto(count: pb.SearchCount) -> SearchCount:
     """Convert a count from its Protobuf message."""
-    return SearchCount(tuple(count.values), _optional(count, "bucket_start_ms"), count.count)
+    return SearchCount(
+        tuple(count.values),
+        _optional(count, "bucket_start_ms"),
+        count.count,
+        count.condition,
+        count.bucket_total or None,
+    )
 
 
-def _optional(message: Any, field: str) -> Any:
-    return getattr(message, field) if message.HasField(field) else None
+def _optional(message: Any, name: str) -> Any:
+    return getattr(message, name) if message.HasField(name) else None

@@ -63,6 +63,9 @@ class SearchState:
                 failure for failure in progress.failures if _identity(failure) not in known
             ):
                 _log.warning("%s", _describe(new))
+        for warning in progress.warnings:
+            if warning not in self._progress.warnings:
+                _log.warning("%s", warning)
         self._progress = progress
         return SearchPage([hit_from_proto(hit) for hit in response.hits], progress)
 

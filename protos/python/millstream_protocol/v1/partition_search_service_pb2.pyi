@@ -362,7 +362,6 @@ class SearchSpanResponse(_message.Message):
     SCAN_VERSION_FIELD_NUMBER: _builtins.int
     PROBES_FIELD_NUMBER: _builtins.int
     OVERLAPS_FIELD_NUMBER: _builtins.int
-    IRREGULAR_FIELDS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """Stored bytes that were scanned."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -401,12 +400,6 @@ class SearchSpanResponse(_message.Message):
     def overlaps(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """By how much the sum of `counts` exceeds the number of hits, for the start of each time bucket, or for zero without buckets."""
 
-    @_builtins.property
-    def irregular_fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The counted fields that need a longer condition: a hit had null, an empty text or only an object in it, or a level under a custom
-        name.
-        """
-
     def __init__(
         self,
         *,
@@ -421,11 +414,10 @@ class SearchSpanResponse(_message.Message):
         scan_version: _builtins.int = ...,
         probes: Global___ProbeResults | None = ...,
         overlaps: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
-        irregular_fields: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "irregular_fields", b"irregular_fields", "message", b"message", "overlaps", b"overlaps", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -441,6 +433,7 @@ class RemainingSpan(_message.Message):
     END_OFFSET_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     BOUND_MS_FIELD_NUMBER: _builtins.int
+    BOUND_HAS_NO_NANOS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The first offset."""
     end_offset: _builtins.int
@@ -449,6 +442,8 @@ class RemainingSpan(_message.Message):
     """An estimate of its stored size."""
     bound_ms: _builtins.int
     """No record of the chunk sorts before this timestamp, in the direction of the search. Unset: not known."""
+    bound_has_no_nanos: _builtins.bool
+    """`SearchHit.nanos` is zero for all remaining hits with the timestamp `bound_ms`. False: not known."""
     def __init__(
         self,
         *,
@@ -456,10 +451,11 @@ class RemainingSpan(_message.Message):
         end_offset: _builtins.int = ...,
         size_bytes: _builtins.int = ...,
         bound_ms: _builtins.int | None = ...,
+        bound_has_no_nanos: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms", "bound_has_no_nanos", b"bound_has_no_nanos", "bound_ms", b"bound_ms", "end_offset", b"end_offset", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bound_ms: _TypeAlias = _typing.Literal["bound_ms"]  # noqa: Y015
     _WhichOneofArgType__bound_ms: _TypeAlias = _typing.Literal["_bound_ms", b"_bound_ms"]  # noqa: Y015

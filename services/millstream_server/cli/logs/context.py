@@ -74,7 +74,7 @@ def groups_around(
 def interpreted(record: SearchHit) -> SearchHit:
     """Give a record from a consumer its core fields, with the code that brokers use for hits."""
     line = Line(record.topic, record.key, record.value, record.headers)
-    return attach_line(record, interpret(line))
+    return attach_line(record, interpret(line, record.timestamp_ms))
 
 
 class _Reader:

@@ -1,16 +1,18 @@
 """Prints the counts of ``millstream search``."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from millstream import SearchCount
 from millstream_server.cli.logs.local_counts import Period, local_counts
 from millstream_server.cli.logs.rendering.counts import (
     Count,
+    Step,
     chart_by_value,
     chart_over_time,
     count_object,
     in_buckets,
+    lines_per_bucket,
 )
 from millstream_server.cli.logs.rendering.json_lines import json_lines
 from millstream_server.cli.logs.rendering.local_time import Buckets
@@ -36,39 +38,49 @@ def print_counts(session: Session, grouping: Grouping, form: str, now_ms: int) -
     buckets = None
     if grouping.interval_ms:
         buckets = Buckets.covering(grouping.interval_ms, since_ms, last_ms)
-    counts = _counts(session, grouping, buckets)
-    session.hits = sum(count.hits for count in counts)
+    steps = _steps(session, grouping, buckets)
+    counts, lines = in_buckets(steps, buckets), lines_per_bucket(steps, buckets)
+    session.hits = lines.total()
     if not fields and buckets is None:
         screen.write(b"%d\n" % session.hits)
     elif form == "jsonl":
         screen.write(json_lines(count_object(count, fields, buckets) for count in counts))
     elif counts and buckets is not None:
         numbers = _bucket_numbers(counts, buckets, since_ms, last_ms)
-        screen.write_rows(chart_over_time(counts, buckets, numbers, screen.width))
+        screen.write_rows(chart_over_time(counts, lines, buckets, numbers, screen.width))
     elif counts:
         shown = counts[: grouping.rows_max]
         screen.write_rows(chart_by_value(shown, fields, session.hits, screen.width))
         if len(shown) < len(counts):
             screen.note(f"These are the top {len(shown):,} of {len(counts):,} groups: use --all.")
+    if form != "jsonl" and sum(count.hits for count in counts) > session.hits:
+        screen.note("A line with several values is in several groups, but once in the total.")
 
 
-def _counts(session: Session, grouping: Grouping, buckets: Buckets | None) -> list[Count]:
+def _steps(session: Session, grouping: Grouping, buckets: Buckets | None) -> list[Step]:
     fields, since_ms, until_ms = grouping.fields, grouping.since_ms, grouping.until_ms
     if buckets is None:
         found = session.counts(by=fields, since=since_ms, until=until_ms)
-        return in_buckets(((None, group.values, group.count) for group in found), None)
+        return [(None, group) for group in found]
+
+    progresses = []
 
     def count(period: Period) -> list[SearchCount]:
         session.report_failures()  # The next search replaces the failures of the previous one.
-        return session.counts(
+        groups = session.counts(
             by=fields,
             every=buckets.interval_ms,
             origin=period.origin_ms,
             since=period.since_ms,
             until=period.until_ms,
         )
+        progresses.append(session.progress)
+        return groups
 
-    return in_buckets(local_counts(count, buckets, since_ms, until_ms), buckets)
+    steps: list[Step] = list(local_counts(count, buckets, since_ms, until_ms))
+    # Only the first search covers the whole time range, so only its hints apply to the result.
+    session.progress = replace(progresses[0], failures=session.progress.failures)
+    return steps
 
 
 def _bucket_numbers(

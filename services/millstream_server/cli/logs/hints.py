@@ -20,6 +20,7 @@ def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
     yield from session.progress.transaction_hints
     if session.hits:
         yield from session.progress.negated_hints
+        yield from session.progress.warnings
         return
     yield from session.progress.hints
     for argument in arguments:

@@ -25,8 +25,8 @@ def local_counts(
     buckets: Buckets,
     since_ms: int | None,
     until_ms: int | None,
-) -> Iterator[tuple[int, tuple[str, ...], int]]:
-    """Yield the (start, values, hits) of time ranges that each lie within one local bucket.
+) -> Iterator[tuple[int, SearchCount]]:
+    """Yield the starts and the groups of time ranges that each lie within one local bucket.
     ``count`` returns the brokers' counts for a period, sorted by time."""
     periods = [Period(since_ms, until_ms, buckets.origin_ms)]
     while periods:
@@ -41,7 +41,7 @@ def local_counts(
                 if again != period:
                     periods.append(again)
                     continue
-            yield from ((times_ms.start, group.values, group.count) for times_ms, group in stretch)
+            yield from ((times_ms.start, group) for times_ms, group in stretch)
 
 
 def _times_ms(group: SearchCount, period: Period, buckets: Buckets) -> range:

@@ -21,9 +21,10 @@ from typing import NamedTuple
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.queries.position import PartitionRange
+from millstream_server.logs.queries.position import HitPosition, PartitionRange
+from millstream_server.logs.queries.scanning.fine_time import NANOS_PER_MS
 
-# Timestamp, index of the range and offset. All are negated if the newest hits come first.
+# Time in nanoseconds, index of the range and offset. All are negated if the newest hits come first.
 _Rank = tuple[float, int, int]
 # The memory that a waiting hit needs in addition to its encoded size.
 _HIT_OVERHEAD_BYTES = 64
@@ -71,7 +72,7 @@ class Page:
 class _Run:
     """The sorted hits of one scan that have not been returned yet."""
 
-    __slots__ = ("dropped", "hits", "index", "offsets", "stored_bytes_per_hit", "times_ms")
+    __slots__ = ("dropped", "hits", "index", "nanos", "offsets", "stored_bytes_per_hit", "times_ms")
 
     def __init__(self, index: int, response: pb.SearchSpanResponse) -> None:
         self.index = index
@@ -79,6 +80,7 @@ class _Run:
         hits = response.hits[::-1]
         self.hits = [hit.SerializeToString() for hit in hits]
         self.times_ms = array("q", response.hit_times_ms[::-1])
+        self.nanos = array("I", [hit.nanos for hit in hits])
         self.offsets = array("q", [hit.record.offset for hit in hits])
         self.stored_bytes_per_hit = response.searched_bytes // len(hits)
         #: The chunk of the hits that were dropped. They sort after the others.
@@ -89,13 +91,14 @@ class _Run:
         return sum(map(len, self.hits)) + _HIT_OVERHEAD_BYTES * len(self.hits)
 
     def rank(self, position: int, sign: int) -> _Rank:
-        return sign * self.times_ms[position], sign * self.index, sign * self.offsets[position]
+        time_ns = self.times_ms[position] * NANOS_PER_MS + self.nanos[position]
+        return sign * time_ns, sign * self.index, sign * self.offsets[position]
 
     def drop(self, count: int, sign: int) -> None:
         """Drop the hits that sort last."""
         rank, offsets = self.rank(count - 1, sign), self.offsets[:count]
         self.hits, self.offsets = self.hits[count:], self.offsets[count:]
-        self.times_ms = self.times_ms[count:]
+        self.times_ms, self.nanos = self.times_ms[count:], self.nanos[count:]
         if (earlier := self.dropped) is not None:
             offsets.extend((earlier.start_offset, earlier.end_offset - 1))
             count += earlier.hits_min
@@ -107,12 +110,19 @@ class Merge:
     """Merges the hits of some ranges. It advances each range as it returns its hits."""
 
     def __init__(
-        self, ranges: Sequence[PartitionRange], *, newest_first: bool, memory_bytes: int
+        self,
+        ranges: Sequence[PartitionRange],
+        *,
+        newest_first: bool,
+        memory_bytes: int,
+        sort_by_nanos: bool = False,
     ) -> None:
         """The ranges must be sorted, and must have an end offset."""
         self._ranges = ranges
         self._sign = -1 if newest_first else 1
         self._memory_bytes = memory_bytes
+        # The nanoseconds of the hit that can sort first within a millisecond.
+        self._first_nanos = NANOS_PER_MS - 1 if newest_first and sort_by_nanos else 0
         self._waiting: list[Chunk] = []
         # The chunks that are being scanned, with the memory that their hits may need.
         self._scanning: dict[Chunk, int] = {}
@@ -128,9 +138,13 @@ class Merge:
         self.remaining_bytes = 0
         for index, partition in enumerate(ranges):
             assert partition.end_offset is not None
-            first = -math.inf if partition.after is None else self._sign * partition.after[0]
+            first = -math.inf
+            if (after := partition.after) is not None:
+                first = self._time_rank(
+                    after.timestamp_ms, min(after.nanos, NANOS_PER_MS - 1) if sort_by_nanos else 0
+                )
             if newest_first and partition.newest_ms is not None:
-                first = max(first, -partition.newest_ms)
+                first = max(first, self._time_rank(partition.newest_ms, self._first_nanos))
             self._add(
                 index, first, partition.start_offset, partition.end_offset, partition.size_bytes
             )
@@ -144,7 +158,7 @@ class Merge:
     def reached_ms(self) -> int | None:
         """The timestamp before which all hits have been returned, if that is known."""
         first = min([self._barrier(), *(rank for rank, _, _ in self._runs[:1])])[0]
-        return None if math.isinf(first) else self._sign * int(first)
+        return None if math.isinf(first) else self._sign * int(first) // NANOS_PER_MS
 
     def range_of(self, chunk: Chunk) -> PartitionRange:
         """Return the range that a chunk belongs to."""
@@ -180,7 +194,8 @@ class Merge:
         for rest in response.remaining:
             first = chunk.rank[0]
             if rest.HasField("bound_ms"):
-                first = max(first, self._sign * rest.bound_ms)
+                nanos = 0 if rest.bound_has_no_nanos else self._first_nanos
+                first = max(first, self._time_rank(rest.bound_ms, nanos))
             self._add(index, first, rest.start_offset, rest.end_offset, rest.size_bytes, hits_min)
         if response.hits:
             run = _Run(index, response)
@@ -213,7 +228,9 @@ class Merge:
             if not page.add(run.hits[-1]):
                 return
             self._held_bytes -= len(run.hits.pop()) + _HIT_OVERHEAD_BYTES
-            self._ranges[run.index].after = run.times_ms.pop(), run.offsets.pop()
+            self._ranges[run.index].after = HitPosition(
+                run.times_ms.pop(), run.nanos.pop(), run.offsets.pop()
+            )
             if run.hits:
                 heapq.heapreplace(runs, (run.rank(-1, self._sign), number, run))
             else:
@@ -227,6 +244,9 @@ class Merge:
             for index, count_open in self._open.items():
                 if count_open:
                     self._ranges[index].skip_to(reached_ms, newest_first=self._sign < 0)
+
+    def _time_rank(self, time_ms: int, nanos: int) -> int:
+        return self._sign * (time_ms * NANOS_PER_MS + nanos)
 
     def _is_ahead(self, chunk: Chunk) -> bool:
         """True if other hits may be returned before this chunk is needed."""

@@ -25,4 +25,4 @@ async def interpret_hits(hits: Sequence[pb.SearchHit]) -> None:
         record = hit.record
         headers = [(pair.name, pair.value) for pair in record.headers if pair.HasField("value")]
         value = record.value or record.value_text.encode()
-        hit.line.CopyFrom(interpret(Line(hit.topic, None, value, headers)))
+        hit.line.CopyFrom(interpret(Line(hit.topic, None, value, headers), record.timestamp_ms))

@@ -3,6 +3,7 @@
 import zlib
 from collections.abc import Iterable, Mapping
 from itertools import groupby, pairwise
+from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -11,12 +12,21 @@ from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_name import NAME_CHARACTERS_MAX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.scanning.fine_time import NANOS_PER_MS
 
 _PARTITIONS_MAX = 100_000
 _TOPIC_ID_BYTES = 16
 _AFTER_ALL_OFFSETS = (1 << 63) - 1
 # While following, a shorter failure is not reported.
 _SHORT_FAILURE_MS = 2000
+
+
+class HitPosition(NamedTuple):
+    """The sort key of a hit within its partition. The defaults precede all hits of a timestamp."""
+
+    timestamp_ms: int
+    nanos: int = 0
+    offset: int = -1
 
 
 class PartitionRange:
@@ -34,8 +44,8 @@ class PartitionRange:
         self.newest_ms: int | None = None
         #: An open transaction hides records after the range.
         self.has_open_transaction = False
-        #: The timestamp and offset of the last hit that was returned from this range.
-        self.after: tuple[int, int] | None = None
+        #: The position of the last hit that was returned from this range.
+        self.after: HitPosition | None = None
         #: The search follows new records, but this range is the rest of its stored records.
         self.is_stored = False
         #: Why the range cannot be searched at present.
@@ -95,8 +105,10 @@ class PartitionRange:
 
     def skip_to(self, time_ms: int, *, newest_first: bool) -> None:
         """Note that all hits that sort before this timestamp have been returned."""
-        if self.after is None or self.after[0] != time_ms:
-            mark = time_ms, _AFTER_ALL_OFFSETS if newest_first else -1
+        if self.after is None or self.after.timestamp_ms != time_ms:
+            mark = HitPosition(time_ms)
+            if newest_first:
+                mark = HitPosition(time_ms, NANOS_PER_MS - 1, _AFTER_ALL_OFFSETS)
             self.after = (min if newest_first else max)(self.after or mark, mark)
 
     def fail(self, error: ServiceError) -> None:
@@ -123,6 +135,8 @@ class Position:
         self.until_ms = until_ms
         self.began_ms = began_ms
         self.following = False
+        #: Hits of one millisecond are sorted by their own times. Version 0.3.0 cannot do that.
+        self.sort_by_nanos = False
         #: Sorted by topic and partition.
         self.ranges: list[PartitionRange] = []
         #: The ranges that the caller may no longer read, with the denials. They are not searched,
@@ -177,11 +191,11 @@ class Position:
                     )
                 partition.finish()
                 if partition.end_offset is None:
-                    partition.after = self.began_ms, -1
+                    partition.after = HitPosition(self.began_ms)
             elif partition.end_offset is not None:
                 partition.is_stored = not partition.is_done
             elif self.since_ms is not None:
-                partition.after = min(self.since_ms, self.began_ms), -1
+                partition.after = HitPosition(min(self.since_ms, self.began_ms))
 
     def to_cursor(self, request: search_pb.SearchRequest) -> bytes:
         """Encode the position."""
@@ -191,6 +205,7 @@ class Position:
             until_ms=self.until_ms,
             following=self.following,
             began_ms=self.began_ms,
+            sort_by_nanos=self.sort_by_nanos,
         )
         kept = sorted((*self.ranges, *self.withheld), key=_order) if self.withheld else self.ranges
         for (name, topic_id), ranges in groupby(
@@ -204,7 +219,8 @@ class Position:
                 entry.stored = partition.is_stored
                 entry.unavailable = self.following and partition.is_unavailable
                 if partition.after is not None:
-                    entry.after.timestamp_ms, entry.after.offset = partition.after
+                    after = entry.after
+                    after.timestamp_ms, after.nanos, after.offset = partition.after
         return cursor.SerializeToString()
 
     @staticmethod
@@ -231,7 +247,7 @@ class Position:
             cursor.until_ms if cursor.HasField("until_ms") else None,
             cursor.began_ms,
         )
-        position.following = cursor.following
+        position.following, position.sort_by_nanos = cursor.following, cursor.sort_by_nanos
         for topic in cursor.topics:
             for number, entry in enumerate(topic.partitions):
                 partition = PartitionRange(topic.name, topic.topic_id, number)
@@ -239,7 +255,8 @@ class Position:
                 partition.end_offset = entry.end_offset if entry.HasField("end_offset") else None
                 partition.is_stored, partition.is_unavailable = entry.stored, entry.unavailable
                 if entry.HasField("after"):
-                    partition.after = entry.after.timestamp_ms, entry.after.offset
+                    after = entry.after
+                    partition.after = HitPosition(after.timestamp_ms, after.nanos, after.offset)
                 position.ranges.append(partition)
         return position
 

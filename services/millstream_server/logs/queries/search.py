@@ -11,10 +11,13 @@ from contextlib import aclosing
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import FINE_ORDER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.context import SearchContext
+from millstream_server.logs.queries.diagnosis import Diagnosis
 from millstream_server.logs.queries.language.foreign_syntax import Hint
+from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
@@ -64,8 +67,11 @@ class Search:
         self._request = request
         self._scope = scope
         self._position = position
+        if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
+            position.sort_by_nanos = context.routing.image.metadata_version >= FINE_ORDER_VERSION
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
-        self._totals = Totals(context.memory_bytes)
+        self._totals = Totals(request.count.fields, context.memory_bytes)
+        self._diagnosis = Diagnosis(parse_query(request.query), request.count)
         self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
@@ -106,8 +112,11 @@ class Search:
         async with aclosing(self._round(unfinished, stored=True)) as responses:
             async for response in responses:
                 yield response
+        # A search that continues from a cursor knows nothing about the lines before it.
+        self._diagnosis.conclude(is_complete=self._merge.is_done and not self._request.cursor)
         for counts in self._totals.pieces():
             yield self._response(counts=counts)
+            await asyncio.sleep(0)
         yield self._response()
 
     async def _follow(self) -> _Responses:
@@ -139,8 +148,10 @@ class Search:
                 (failure.topic, failure.partition, failure.error, failure.permanent)
                 for failure in self._failures()
             ]
-            if failures != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
-                reported = failures
+            self._diagnosis.conclude(is_complete=False, is_following=True)
+            problems = failures, self._diagnosis.warnings
+            if problems != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
+                reported = problems
                 yield self._response()
             # Each loss and each deleted topic has now been reported.
             position.ranges = [
@@ -159,7 +170,12 @@ class Search:
         self._earlier_bytes += self._merge.searched_bytes
         scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
         with self._memory.granted(len(ranges)) as memory_bytes:
-            self._merge = Merge(ranges, newest_first=self._is_backwards, memory_bytes=memory_bytes)
+            self._merge = Merge(
+                ranges,
+                newest_first=self._is_backwards,
+                memory_bytes=memory_bytes,
+                sort_by_nanos=self._position.sort_by_nanos,
+            )
             async with aclosing(self._run_merge(scans_max)) as responses:
                 async for response in responses:
                     yield response
@@ -222,11 +238,14 @@ class Search:
             text=asked.text,
             highlight=asked.highlight,
             interpret=asked.interpret,
+            sort_by_nanos=position.sort_by_nanos,
             count=asked.count if asked.HasField("count") else None,
         )
         if partition.after is not None:
-            request.after.timestamp_ms, request.after.offset = partition.after
+            request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
+        self._diagnosis.ask(request)
         response = await self._leaders.search_chunk(partition, request)
+        self._diagnosis.take(request, response)
         if asked.interpret:
             await interpret_hits(response.hits)
         return response
@@ -241,7 +260,7 @@ class Search:
             return
         if response.error:
             partition.loss = _error_in(response)
-        self._totals.add(response.counts)
+        self._totals.add(response)
         self._merge.scanned(chunk, response)
 
     def _failures(self) -> list[search_pb.SearchFailure]:
@@ -269,6 +288,7 @@ class Search:
         is_counting = self._request.HasField("count")
         if not (is_counting or position.following):
             merge.note_progress()
+        warnings = self._diagnosis.warnings
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
             partitions_done=sum(
@@ -282,7 +302,8 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
-            hints=[hint.text for hint in self._hints],
+            hints=[*(hint.text for hint in self._hints), *warnings],
+            warnings=warnings,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

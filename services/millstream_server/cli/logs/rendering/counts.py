@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from millstream import SearchCount
 from millstream_server.cli.logs.rendering.levels import level_style
 from millstream_server.cli.logs.rendering.local_time import (
     DAY_MS,
@@ -24,6 +25,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     padded,
     width_of,
 )
+from millstream_server.logs.queries.language.values import digest
 from millstream_server.runtime.text.control_characters import visible
 
 _GAP = "  "
@@ -38,6 +40,9 @@ _EMPTY_RUN_MAX = 3
 _EIGHTHS = " ▏▎▍▌▋▊▉"
 _MISSING = "(none)"
 
+#: A group from the brokers, after the start of the time range that it covers.
+Step = tuple[int | None, SearchCount]
+
 
 class Count(NamedTuple):
     """The number of hits with these values, in the bucket with this number."""
@@ -47,17 +52,31 @@ class Count(NamedTuple):
     hits: int
 
 
-def in_buckets(
-    counted: Iterable[tuple[int | None, tuple[str, ...], int]], buckets: Buckets | None
-) -> list[Count]:
-    """Add up the brokers' (start of a step, values, hits). The result is sorted by bucket, and then
-    by descending hits."""
+def in_buckets(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
+    """Add up the brokers' groups. The result is sorted by bucket, and then by descending hits."""
     totals: Counter[tuple[int | None, tuple[str, ...]]] = Counter()
-    for start_ms, values, hits in counted:
-        bucket = None if buckets is None or start_ms is None else buckets.number_of(start_ms)
-        totals[bucket, values] += hits
+    # Two searches may choose different spellings for one value.
+    spellings: dict[tuple[str, ...], tuple[str, ...]] = {}
+    for start_ms, group in counted:
+        values = spellings.setdefault(tuple(map(digest, group.values)), group.values)
+        totals[_bucket_of(start_ms, buckets), values] += group.count
     counts = [Count(*group, hits) for group, hits in totals.items()]
     return sorted(counts, key=lambda count: (count.bucket or 0, -count.hits, count.values))
+
+
+def lines_per_bucket(counted: Iterable[Step], buckets: Buckets | None) -> Counter[int]:
+    """Return the number of lines in each bucket, although a line can be in several groups."""
+    steps: Counter[int | None] = Counter()
+    for start_ms, group in counted:
+        steps[start_ms] = group.bucket_total or steps[start_ms] + group.count
+    lines: Counter[int] = Counter()
+    for start_ms, count in steps.items():
+        lines[_bucket_of(start_ms, buckets) or 0] += count
+    return lines
+
+
+def _bucket_of(start_ms: int | None, buckets: Buckets | None) -> int | None:
+    return None if buckets is None or start_ms is None else buckets.number_of(start_ms)
 
 
 def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -> dict[str, object]:
@@ -79,6 +98,7 @@ def chart_by_value(
     titles = [visible(name) for name in fields]
     labels = [[_label(value) for value in count.values] for count in counts]
     widths = [max(map(width_of, column)) for column in zip(titles, *labels, strict=True)]
+    widths[0] = max(widths[0], len("total"))
     count_width = max(len("count"), len(f"{total:,}"))
     fixed = len(_GAP) * (len(fields) + 2) + count_width + len("100%")
     for _ in range(sum(widths) + fixed + _BAR_WIDTH_MIN - width):
@@ -90,7 +110,7 @@ def chart_by_value(
         style = _style_of(count.values)
         share = f"{count.hits / total:.0%}" if count.hits * 100 >= total else "<1%"
         yield [
-            Fragment(_GAP.join(map(padded, texts, widths)), PLAIN if any(count.values) else DIM),
+            Fragment(_GAP.join(map(_cell, texts, widths)), PLAIN if any(count.values) else DIM),
             Fragment(f"{_GAP}{count.hits:>{count_width},}"),
             Fragment(f"{_GAP}{share:>4}{_GAP}", DIM),
             *_bar([(count.hits, style)], counts[0].hits, bar_width),
@@ -115,13 +135,13 @@ class _Series(NamedTuple):
 
 
 def chart_over_time(
-    counts: Sequence[Count], buckets: Buckets, numbers: range, width: int
+    counts: Sequence[Count], lines: Counter[int], buckets: Buckets, numbers: range, width: int
 ) -> Iterator[list[Fragment]]:
     """Yield a row for each bucket in ``numbers``. The most frequent values each get a column, and a
-    part of the bar in their color."""
-    total = _Series("count", CYAN, Counter())
-    for count in counts:
-        total.hits[count.bucket or 0] += count.hits
+    part of the bar in their color. Groups that overlap cannot be stacked, so they
+    share a plain bar."""
+    total = _Series("count", CYAN, lines)
+    overlaps = sum(count.hits for count in counts) > lines.total()
     rows = list(_rows(numbers, sorted(total.hits)))
     labels = _time_labels([row for row in rows if isinstance(row, int)], buckets)
     first = local(buckets.start_of(numbers.start))
@@ -142,7 +162,10 @@ def chart_over_time(
         if isinstance(row, range):
             yield [Fragment(f"… {row.stop - row.start:,} empty buckets".rjust(label_width), DIM)]
             continue
-        parts = [(column.hits[row], column.style) for column in series or [total]]
+        parts = [
+            (column.hits[row], column.style)
+            for column in (series if series and not overlaps else [total])
+        ]
         yield [
             Fragment(labels[row].rjust(label_width), PLAIN if total.hits[row] else DIM),
             *(column.cell(column.hits[row]) for column in (total, *series)),
@@ -216,6 +239,14 @@ def _series(counts: Sequence[Count], free_width: int) -> list[_Series]:
         if len(named) <= 1 or sum(column.width + len(_GAP) for column in series) <= free_width:
             return series
         other.hits.update(named.pop().hits)
+
+
+def _cell(label: str, width: int) -> str:
+    """Fit a label into a column. Long values such as tracebacks often differ only at the end."""
+    if width_of(label) > width:
+        end = clipped(label[::-1], width // 2 + 1)[-2::-1]
+        label = clipped(label, width - width_of(end)) + end
+    return padded(label, width)
 
 
 def _label(value: str) -> str:

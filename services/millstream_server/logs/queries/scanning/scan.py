@@ -5,7 +5,6 @@ its time, and then returns the rest of the chunk.
 """
 
 from collections.abc import Callable, Iterator
-from functools import lru_cache
 from itertools import pairwise
 
 from millstream._search.deep_json import DEPTH_MAX
@@ -13,11 +12,18 @@ from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
-from millstream_server.logs.queries.language.parser import QueryError, parse_query
-from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.needles import Prefilter
-from millstream_server.logs.queries.scanning.results import Counts, Hits
-from millstream_server.logs.queries.scanning.source import Block, RecordSource, Selection
+from millstream_server.logs.queries.language.parser import QueryError
+from millstream_server.logs.queries.scanning.compiled import compiled
+from millstream_server.logs.queries.scanning.counts import Counts
+from millstream_server.logs.queries.scanning.fine_time import digits_of, nanos_of
+from millstream_server.logs.queries.scanning.hits import Hits
+from millstream_server.logs.queries.scanning.probes import Probes
+from millstream_server.logs.queries.scanning.source import (
+    Block,
+    RecordSource,
+    Selection,
+    candidates_in,
+)
 
 # The rest of a chunk is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
@@ -27,6 +33,9 @@ _SCANS_PER_PIECE = 3
 # in this many of its records, which limits how often they are located.
 _LATE_SCANS_PER_BLOCK = 64
 _FAR_MS = 1 << 64
+# If at least this many hits all have the same time, the rest of the chunk probably has it too.
+_TIED_HITS_MIN = 8
+_SCAN_VERSION = 1
 
 
 def scan(
@@ -45,13 +54,8 @@ def scan(
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
             message=f"the leader cannot parse the query: {error}",
+            scan_version=_SCAN_VERSION,
         )
-
-
-@lru_cache(maxsize=16)
-def _compiled(text: str) -> tuple[Term | None, Prefilter]:
-    query = parse_query(text)
-    return query, Prefilter(query.required() if query else ())
 
 
 class _Scan:
@@ -63,16 +67,14 @@ class _Scan:
         self._topic = request.topic
         self._offsets = range(request.start_offset, request.end_offset)
         self._is_late = is_late
-        self._query, self._prefilter = _compiled(request.query)
+        self._query, self._prefilter = compiled(request.query)
         self._backwards = request.newest_first
         self._results = Counts(request) if request.HasField("count") else Hits(request, self._query)
-        self._response = pb.SearchSpanResponse()
-        # The range of timestamps, and the position of the last hit that was returned before.
+        self._response = pb.SearchSpanResponse(scan_version=_SCAN_VERSION)
         self._since_ms = request.since_ms if request.HasField("since_ms") else -_FAR_MS
         self._until_ms = request.until_ms if request.HasField("until_ms") else _FAR_MS
-        self._after: tuple[int, int] | None = None
+        self._probes = Probes(request, range(self._since_ms, self._until_ms))
         if request.HasField("after"):
-            self._after = request.after.timestamp_ms, request.after.offset
             if self._backwards:
                 self._until_ms = min(self._until_ms, request.after.timestamp_ms + 1)
             else:
@@ -100,12 +102,41 @@ class _Scan:
         rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
         self._results.write(response)
+        if self._backwards and self._request.sort_by_nanos:
+            self._tighten_bounds()
+        self._probes.finish(source, response.probes)
         return response
+
+    def _tighten_bounds(self) -> None:
+        """Report if the rest of the chunk has no finer times in the millisecond of the hits. The
+        newest lines of a file with a single timestamp would otherwise need all lines as hits."""
+        response, after = self._response, self._request.after
+        times_ms = response.hit_times_ms
+        if len(times_ms) < _TIED_HITS_MIN or times_ms[0] != times_ms[-1] or response.hits[0].nanos:
+            return
+        time_ms = times_ms[0]
+        tied = [rest for rest in response.remaining if rest.bound_ms == time_ms]
+        if not tied:
+            return
+        # Lines with a finer time no longer matter once the search has passed them.
+        if not (
+            self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
+        ):
+            offsets = range(tied[0].start_offset, tied[-1].end_offset)
+            selection = Selection(offsets, time_ms, compiled(digits_of(time_ms))[1], True)
+            try:
+                for sort_ms, fields in candidates_in(self._source, selection):
+                    if self._is_late() or (sort_ms == time_ms and nanos_of(fields[3], time_ms)):
+                        return
+            except ValueError:  # The scan of this batch will report the error.
+                return
+        for rest in tied:
+            rest.bound_has_no_nanos = True
 
     def _scan_block(self, block: Block) -> int | None:
         """Scan a block. If the scan must stop within it, return the offset at which the scanned
         part borders on the rest."""
-        query, results, after = self._query, self._results, self._after
+        query, results, probes = self._query, self._results, self._probes
         offsets, topic, backwards = self._offsets, self._topic, self._backwards
         base_offset, base_ms, newest_ms, by_append, leader_epoch, record_count, candidates = block
         needs_lines = query is not None or results.needs_lines
@@ -116,12 +147,6 @@ class _Scan:
             sort_ms = time_ms if time_ms < newest_ms else newest_ms
             if offset not in offsets or not self._since_ms <= sort_ms < self._until_ms:
                 continue
-            if (
-                after
-                and sort_ms == after[0]
-                and (offset >= after[1] if backwards else offset <= after[1])
-            ):
-                continue
             line = Line(topic, *fields[2:]) if needs_lines else None
             if line is not None and line.is_too_deep:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
@@ -131,6 +156,8 @@ class _Scan:
                 )
             if query is None or (line is not None and query.matches(line)):
                 results.add(sort_ms, time_ms, offset, leader_epoch, fields, line)
+                if probes.pending and line is not None:
+                    probes.try_on(line)
             if results.is_full or (examined >= examined_min and self._is_late()):
                 return offset if backwards else offset + 1
         return None

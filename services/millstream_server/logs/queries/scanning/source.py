@@ -60,3 +60,13 @@ class RecordSource(Protocol):
     ) -> int | None:
         """Return a timestamp before which none of the records that some blocks have at these
         offsets sorts, in the direction of the scan. Returns None if it is not known in time."""
+
+
+def candidates_in(source: RecordSource, selection: Selection) -> Iterator[tuple[int, Fields]]:
+    """Yield each candidate with the timestamp by which it sorts. Raises ValueError."""
+    for _, decode in source.blocks(selection):
+        if (block := decode()) is not None:
+            for fields in block.candidates:
+                if block.base_offset + fields[1] in selection.offsets:
+                    own_ms = min(block.base_timestamp_ms + fields[0], block.newest_ms)
+                    yield block.newest_ms if block.has_append_time else own_ms, fields

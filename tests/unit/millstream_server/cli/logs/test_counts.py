@@ -27,6 +27,11 @@ def text_of(rows):
     return [painted(row, False) for row in rows]
 
 
+def time_chart(counts, *layout):
+    lines = sum((Counter({count.bucket: count.hits}) for count in counts), Counter())
+    return chart_over_time(counts, lines, *layout)
+
+
 class Broker:
     """Counts timestamps in buckets of a fixed length, and notes the size of each result."""
 
@@ -112,7 +117,7 @@ def test_the_chart_over_time_shows_empty_buckets_and_a_column_for_each_value():
     buckets = Buckets.covering(HOUR_MS, None, ms("2026-02-01"))
     first = buckets.number_of(ms("2026-01-31T22:00"))
     counts = [Count(first, ("shop",), 3), Count(first, ("",), 1), Count(first + 2, ("shop",), 2)]
-    assert text_of(chart_over_time(counts, buckets, range(first, first + 4), 55)) == [
+    assert text_of(time_chart(counts, buckets, range(first, first + 4), 55)) == [
         "time (CET)            count  shop  (none)",
         "Sat 2026-01-31 22:00      4     3       1  ████████████",
         "               23:00      ·     ·       ·",
@@ -124,7 +129,7 @@ def test_the_chart_over_time_shows_empty_buckets_and_a_column_for_each_value():
 
 def test_a_long_run_of_empty_buckets_becomes_one_row():
     buckets = Buckets.covering(1, 0, ms("2026-02-01"))
-    rows = text_of(chart_over_time([Count(10**12, (), 1)], buckets, range(10**12 + 2), 80))
+    rows = text_of(time_chart([Count(10**12, (), 1)], buckets, range(10**12 + 2), 80))
     assert len(rows) == 5
     assert "1,000,000,000,000 empty buckets" in rows[1]
 
@@ -133,7 +138,7 @@ def test_a_long_run_of_empty_buckets_becomes_one_row():
 def test_charts_fit_the_terminal_and_escape_their_labels(width):
     counts = [Count(0, (f"\x1b[2J注文{'x' * 5 * n}", "\u202e"), 1000 - n) for n in range(30)]
     total = sum(one.hits for one in counts)
-    over_time = text_of(chart_over_time(counts, Buckets.covering(DAY_MS, 0, 1), range(1), width))
+    over_time = text_of(time_chart(counts, Buckets.covering(DAY_MS, 0, 1), range(1), width))
     by_value = text_of(chart_by_value(counts, ["a\x07", "b"], total, width))
     for row in (*over_time, *by_value):
         assert width_of(row) <= width
@@ -148,7 +153,13 @@ def test_every_group_with_hits_has_a_part_of_the_bar():
     counts = [
         Count(n, (name,), one) for n in hits for name, one in zip("abc", hits[n], strict=True)
     ]
-    heading, *rows, _ = chart_over_time(counts, Buckets.covering(DAY_MS, 0, 1), range(3), 80)
+    heading, *rows, _ = time_chart(counts, Buckets.covering(DAY_MS, 0, 1), range(3), 80)
     for row in rows:
         assert [one.style for one in row if "█" in one.text] == [one.style for one in heading[1:]]
         assert width_of(painted(row, False)) <= 80
+
+
+def test_a_long_label_keeps_its_start_and_its_end():
+    counts = [Count(None, (f"Traceback {'x' * 150} KeyError",), 1)]
+    row = text_of(chart_by_value(counts, ["exception"], 1, 50))[1]
+    assert row.startswith("Traceback xx…xxx KeyError ")

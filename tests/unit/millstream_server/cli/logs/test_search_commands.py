@@ -167,6 +167,9 @@ def test_every_error_has_the_exit_code_2(piped, words, message):
         (["logs.*", "NOT service:a"], 0, "Did you mean service=a?"),
         (["logs.*", "message=hi there"], 1, """write 'message="hi there"'"""),
         (["logs.a", "logs.b", "hi"], 1, "Separate topics with commas: logs.a,logs.b"),
+        (["logs.*", "servce=a"], 1, "has the field servce. Did you mean service?"),
+        (["logs.*", "servce!=a"], 0, "has the field servce. Did you mean service?"),
+        (["logs.*", "--count-by", "servce", "--every", "1d"], 0, "Did you mean service?"),
         (["logs.*", "hi OR service:a"], 0, None),
         (["logs.*", "service=c level=info"], 1, None),
         (["logs.*", "logs.b"], 1, None),
@@ -373,3 +376,41 @@ def test_a_deeply_nested_line_is_found_and_printed_in_every_format(address, pipe
     for form in ("jsonl", "text", "wide", "parquet"):
         code, out, err = piped("nested", "level=error", "--format", form)
         assert (code, b"deep" in out, err) == (0, True, "")
+
+
+def store(address, topic, lines):
+    """Create a topic with these (timestamp, line) pairs."""
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic(topic, partitions=1)])
+    with Producer(bootstrap_servers=address) as producer:
+        for timestamp_ms, line in lines:
+            producer.send(topic, json.dumps(line), timestamp_ms=timestamp_ms)
+
+
+def test_the_total_of_a_count_by_an_array_is_the_number_of_lines(address, on_terminal):
+    store(address, "tagged", [(NOON_MS, {"tags": [tag, "slow"]}) for tag in ("api", "db")])
+    for options in ((), ("--every", "1h")):
+        *_, total, note = on_terminal("tagged", "--count-by", "tags", *options)[1].splitlines()
+        assert total.split()[:2] == ["total", "2"]
+        assert "several groups" in note
+
+
+def test_lines_from_the_future_do_not_hide_the_newest_lines_of_tail(address):
+    future = [(2 * NOON_MS + n, {"n": n}) for n in range(3)]
+    store(address, "skewed", [*future, *((None, {"n": n}) for n in (10, 11, 12))])
+    with start(address, "tail", "skewed,unborn.*", "-n", "2") as tail:
+        try:
+            assert numbers(b"".join(tail.stdout.readline() for _ in range(4))) == [1, 2, 11, 12]
+            assert b"dated in the future" in tail.stderr.readline()
+        finally:
+            tail.send_signal(signal.SIGTERM)
+
+
+def test_tail_reports_that_new_lines_have_no_level(address):
+    with start(address, "tail", "plain.*", "level>=error") as tail:
+        try:
+            assert b"No topic matches" in tail.stderr.readline()
+            store(address, "plain.a", [(None, {"n": n}) for n in range(30)])
+            assert b"has a known level" in tail.stderr.readline()
+        finally:
+            tail.send_signal(signal.SIGTERM)

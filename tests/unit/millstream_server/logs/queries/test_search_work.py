@@ -10,6 +10,7 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.memory import MergeMemory
 from millstream_server.logs.queries.position import PartitionRange, Position
@@ -66,7 +67,9 @@ def responses_of(leaders, memory_bytes, **fields):
     context = SimpleNamespace(
         clock=SimpleNamespace(monotonic_ms=lambda: 0),
         memory_bytes=memory_bytes,
-        routing=SimpleNamespace(image=SimpleNamespace(topics={b"id": None})),
+        routing=SimpleNamespace(
+            image=SimpleNamespace(topics={b"id": None}, metadata_version=LATEST_VERSION)
+        ),
     )
     position = Position(None, None, 0)
     numbers = range(len(leaders.partitions))

@@ -1,0 +1,66 @@
+"""The groups in which a line is counted, and the term that finds the lines of a group.
+
+``field=value`` also accepts other readings of a line, such as a value with the punctuation after
+it, or a time in another notation. A count cannot list all of these, so it has a stricter term.
+"""
+
+from collections.abc import Iterator
+
+from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+from millstream_server.logs.queries.language.terms import Condition, Equals, Exists, Required
+from millstream_server.logs.queries.language.values import (
+    ABBREVIATION_LENGTH,
+    abbreviated,
+    digest,
+    is_abbreviated,
+    quoted_name,
+    quoted_value,
+)
+
+
+def labels_of(field: Field, line: Line) -> list[str]:
+    """Return the distinct values under which a line counts. A missing field counts as empty."""
+    if field.is_level and (rank := line_rank(line, field)[0]) is not None:
+        return [LEVELS[rank][0].upper()]
+    texts = field.shown_texts(line)
+    if len(texts) <= 1:
+        return [_label(texts[0]) if texts else ""]
+    return [_label(text) for text in {digest(text): text for text in texts}.values()]
+
+
+def condition_for(field: Field, label: str) -> str:
+    """Return the term that finds exactly the lines that count under a label."""
+    sign = "=" if field.is_level and rank_of(label) is not None else "==="
+    return f"{quoted_name(field.name)}{sign}{quoted_value(label)}"
+
+
+class InGroup:
+    """``field===label``"""
+
+    def __init__(self, field: Field, label: str) -> None:
+        self._field = field
+        rank = rank_of(label) if field.is_level else None
+        self._label = label if rank is None else LEVELS[rank][0]
+        self._digest = digest(self._label)
+
+    def matches(self, line: Line) -> bool:
+        return self._digest in map(digest, labels_of(self._field, line))
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return (text for text in self._field.shown_texts(line) if digest(text) == self._digest)
+
+    def required(self) -> Required:
+        if not self._label or self._field.is_level:
+            return ()
+        if is_abbreviated(self._label):
+            return Exists(self._field).required()
+        return Equals(self._field, self._label).required()
+
+    def conditions(self) -> Iterator[Condition]:
+        yield Condition(self._field, "text")
+
+
+def _label(text: str) -> str:
+    fits = len(text) <= ABBREVIATION_LENGTH and without_surrogates(text) == text
+    return text if fits else abbreviated(text)

@@ -1,0 +1,14 @@
+"""Keeps the recent queries of a worker ready for scanning. No I/O."""
+
+from functools import lru_cache
+
+from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.logs.queries.language.terms import Term
+from millstream_server.logs.queries.scanning.needles import Prefilter
+
+
+@lru_cache(maxsize=64)
+def compiled(text: str) -> tuple[Term | None, Prefilter]:
+    """Return a query, which is None if it is empty, and its prefilter. Raises QueryError."""
+    query = parse_query(text)
+    return query, Prefilter(query.required() if query else ())

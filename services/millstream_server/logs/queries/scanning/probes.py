@@ -1,0 +1,96 @@
+"""Finds out whether any line of a chunk matches a *probe*, such as ``status=*``. No I/O.
+
+The scan skips most lines, so it cannot tell a missing field from a missing value. Usually a hit or
+the first line of a sample matches the probe. Otherwise, the probe's own candidates are examined,
+up to a limit. Only a probe whose candidates were all examined is reported as excluded.
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.queries.language.terms import number_in
+from millstream_server.logs.queries.scanning.compiled import compiled
+from millstream_server.logs.queries.scanning.source import RecordSource, Selection, candidates_in
+
+# The work for a line is its size, plus one of these amounts.
+_PARSING_WORK = 1000
+_SKIPPING_WORK = 20
+_SAMPLE_WORK_MAX = 1 << 20
+_CANDIDATES_WORK_MAX = 1 << 20
+_SAMPLE_LINES = 32
+_NAMES_MAX = 200
+_NAME_LENGTH_MAX = 100
+
+
+class Probes:
+    """The probes of one scan."""
+
+    def __init__(self, request: pb.SearchSpanRequest, times_ms: range) -> None:
+        """Raises QueryError."""
+        self._request = request
+        self._offsets = range(request.start_offset, request.end_offset)
+        self._times_ms = times_ms
+        self._work_left = 0
+        #: The probes that no line has matched yet.
+        self.pending = {text: term for text in request.probes if (term := compiled(text)[0])}
+
+    def try_on(self, line: Line) -> None:
+        """Note the probes that a line matches."""
+        for text in [text for text, term in self.pending.items() if term.matches(line)]:
+            del self.pending[text]
+
+    def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
+        """Look for lines that match the remaining probes, and write the results."""
+        if self.pending and not self._request.probe_hits_only and not self._begins_late(source):
+            # A batch that cannot be decoded leaves the question open. If it may have hits, the scan
+            # reports it.
+            with suppress(ValueError):
+                self._sample(source, results)
+                self._examine_candidates(source, results)
+        results.matched.extend(text for text in self._request.probes if text not in self.pending)
+
+    def _begins_late(self, source: RecordSource) -> bool:
+        """True if the chunk begins after the time range, so a sample would probably be empty."""
+        if not self._request.HasField("until_ms"):
+            return False
+        first_ms = source.bound_ms(range(1), self._offsets, backwards=False, is_late=lambda: False)
+        return first_ms is not None and first_ms >= self._times_ms.stop
+
+    def _sample(self, source: RecordSource, results: pb.ProbeResults) -> None:
+        self._work_left, sample = _SAMPLE_WORK_MAX, []
+        for line in islice(self._lines(source, ""), _SAMPLE_LINES):
+            results.sampled_lines += 1
+            sample.append(line)
+            self.try_on(line)
+            if not self.pending:
+                return
+        examples = {name: line for line in sample for name in islice(line.names(), _NAMES_MAX)}
+        for name, line in islice(examples.items(), _NAMES_MAX):
+            if 0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable():
+                results.fields.append(name)
+                if number_in(Field(name).first_text(line) or "") is not None:
+                    results.numeric_fields.append(name)
+
+    def _examine_candidates(self, source: RecordSource, results: pb.ProbeResults) -> None:
+        share = _CANDIDATES_WORK_MAX // max(1, len(self.pending))
+        for text, term in list(self.pending.items()):
+            self._work_left = share
+            if any(map(term.matches, self._lines(source, text))):
+                del self.pending[text]
+            elif self._work_left > 0:
+                results.excluded.append(text)
+
+    def _lines(self, source: RecordSource, query: str) -> Iterator[Line]:
+        """Yield the candidates of a query that are in the time range, while work is left."""
+        selection = Selection(self._offsets, self._times_ms.start, compiled(query)[1], False)
+        for sort_ms, fields in candidates_in(source, selection):
+            if sort_ms in self._times_ms:
+                self._work_left -= _PARSING_WORK + len(fields[3] or b"")
+                yield Line(self._request.topic, *fields[2:])
+            else:
+                self._work_left -= _SKIPPING_WORK
+            if self._work_left <= 0:
+                return

@@ -1,0 +1,94 @@
+"""A search says when its query cannot work on the lines, and claims no more than it knows."""
+
+import pytest
+
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.memory_search import MemoryCluster
+
+LINE = {"level": "info", "status_code": 200, "took": "5ms", "user": None}
+NO_LEVEL = "has a known level. Search such lines for a word instead, such as error."
+NO_STATUS = "No searched line has the field status. Did you mean status_code?"
+
+
+async def warnings_of(cluster, query="", **fields):
+    progress = (await cluster.search(query, **fields)).progress
+    assert set(progress.warnings) <= set(progress.hints)
+    return list(progress.warnings)
+
+
+@pytest.mark.parametrize(
+    ("query", "warning"),
+    [
+        ("status>=500", NO_STATUS),
+        ("status!=200", NO_STATUS),
+        ("info OR NOT status=*", NO_STATUS),
+        ("Took=5ms", "No searched line has the field Took. Did you mean took?"),
+        ("zone=a", "No searched line has the field zone. Their fields include level, status_code"),
+        ("took>1", "No searched line has a number in the field took. Fields with numbers include"),
+    ],
+)
+async def test_a_missing_field_or_number_is_reported(query, warning):
+    (found,) = await warnings_of(MemoryCluster(logs=[[LINE] * 100]), query)
+    assert found.startswith(warning)
+
+
+@pytest.mark.parametrize(
+    "query", ["level>=error", "absent status_code>=500", "user=null", "@topic=x", "rare=2"]
+)
+async def test_a_field_in_a_skipped_line_is_not_reported(query):
+    cluster = MemoryCluster(logs=[[*[LINE] * 2000, {"rare": 1}, LINE]], empty=[[]])
+    assert await warnings_of(cluster, query) == []
+
+
+async def test_a_count_by_a_missing_field_is_reported():
+    cluster = MemoryCluster(logs=[[LINE]])
+    assert await warnings_of(cluster, count={"fields": ["status", "level"]}) == [NO_STATUS]
+
+
+async def test_every_topic_needs_levels_but_one_topic_with_a_field_is_enough():
+    cluster = MemoryCluster(app=[[LINE], ["hi"]], plain=[["it broke"]])
+    assert await warnings_of(cluster, "level>=info") == [f"No searched line of plain {NO_LEVEL}"]
+    assert await warnings_of(cluster, "status_code=500") == []
+
+
+async def test_only_the_lines_in_the_time_range_are_judged():
+    cluster = MemoryCluster(logs=[[LINE, "hi", LINE]])
+    times = {"since": str(NOW_MS + 1), "until": str(NOW_MS + 2)}
+    assert await warnings_of(cluster, "level=info", **times) == [f"No searched line {NO_LEVEL}"]
+    assert await warnings_of(cluster, "zone=a", until=str(NOW_MS)) == []
+
+
+async def test_a_warning_that_rests_on_a_sample_says_so_and_never_contradicts_a_hit():
+    cluster = MemoryCluster(logs=[[*["in the zone"] * 3000, "zone=b"]])
+    (warning,) = await warnings_of(cluster, "zone=a")
+    assert warning.startswith("No line in a sample of the searched lines has the field zone.")
+    assert await warnings_of(cluster, "zone=b") == []
+
+
+async def test_a_search_for_words_takes_no_sample():
+    cluster = MemoryCluster(logs=[[LINE] * 100])
+    await cluster.search("rare OR words")
+    assert [response.probes.sampled_lines for _, response in cluster.scans] == [0]
+
+
+async def test_a_leader_with_the_older_parser_is_reported():
+    class MixedCluster(MemoryCluster):
+        async def search_chunk(self, partition, request):
+            response = await super().search_chunk(partition, request)
+            if partition.topic == "old":
+                response.scan_version, response.worker_us = 0, 1
+            return response
+
+    cluster = MixedCluster(new=[[LINE]], old=[[LINE]])
+    (warning,) = await warnings_of(cluster, "level>=error")
+    assert warning.startswith("Results from old may be incomplete")
+    assert await warnings_of(cluster) == []
+
+
+@pytest.mark.parametrize(
+    "name", ["a:b", '"', "\\", "{a}", "-a", "OR", "OR\n", "a=1", "*", " ", "x.level"]
+)
+async def test_a_field_with_any_name_can_be_probed(name):
+    result = await MemoryCluster(logs=[[{name: None}]]).search(count={"fields": [name]})
+    assert [list(group.values) for group in result.counts] == [["null"]]
+    assert not result.progress.warnings

@@ -1,0 +1,112 @@
+"""The condition of a group finds exactly the lines that it counts."""
+
+from random import Random
+
+import pytest
+from tests.log_formats import SAMPLES, WRAPPERS
+
+from millstream_protocol.errors import ServiceError
+from tests.fakes.memory_search import MemoryCluster
+
+VALUES = [
+    *("api", "API", "Straße", "STRASSE", "İ", "a b", " a", "a*", "*", "a,b", "(a|b)", "OR", "5xx"),
+    *(
+        '"',
+        "'",
+        "\\",
+        "\\n",
+        "\n",
+        "a\nb",
+        "a\tb",
+        "\ud800",
+        "?",
+        "\x1b[31mapi",
+        "…[0123456789abcdef]…",
+    ),
+    *("", None, "null", "NULL", True, "True", {}, {"x": 1}, [], 500, 500.0, "500.00", 1e30, -0.0),
+    *("error", "Warn", "SECURITY", "security", 50, "a=api", "level=info msg=api", '{"msg":"api"}'),
+    *("2026-01-31T12:00:00Z", "2026-01-31T13:00:00+01:00", 1769860800),
+    *(f"{'x' * 300}{middle}{'y' * 9000}" for middle in "abB"),
+]
+NAMES = ["a", "b.c", "odd name", "NOT", "NOT.a", "level", "severity", "message", "msg", "time"]
+
+
+def random_line(random):
+    if random.random() < 0.1:
+        return random.choice(("api", "a=api, a=API. a=500", "", "ERROR api", 'a="" level=security'))
+    line = {
+        name: random.choice(VALUES) if random.random() < 0.7 else random.sample(VALUES, 3)
+        for name in random.sample(NAMES, 4)
+    }
+    if random.random() < 0.3:
+        line["severity_number"] = random.randrange(26)
+    return line
+
+
+async def check_groups(cluster, fields, lines):
+    groups = (await cluster.search(count={"fields": fields})).counts
+    assert len({tuple(group.values) for group in groups}) == len(groups)
+    covered = set()
+    for group in groups:
+        hits = (await cluster.search(group.condition)).hits
+        assert (len(hits), group.bucket_total) == (group.count, lines), group.condition
+        assert group.condition.isprintable()
+        assert max(map(len, group.values)) <= 200
+        covered |= {(hit.record.partition, hit.record.offset) for hit in hits}
+    assert len(covered) == lines
+
+
+@pytest.mark.parametrize("fields", [*NAMES, "a,level", "a,a"])
+async def test_the_condition_of_each_group_finds_its_count(fields):
+    random = Random(fields)
+    cluster = MemoryCluster(logs=[[random_line(random) for _ in range(60)] for _ in range(2)])
+    cluster.is_late = lambda: random.random() < 0.02
+    await check_groups(cluster, fields.split(","), 120)
+
+
+@pytest.mark.parametrize("field", ["level", "message", "status", "service", "time"])
+async def test_counts_agree_with_searches_in_every_format(field):
+    random, texts = Random(1), [sample.text for sample in SAMPLES]
+    texts += [random.choice(list(WRAPPERS.values()))(text) for text in texts]
+    await check_groups(MemoryCluster(logs=[texts]), [field], len(texts))
+
+
+async def groups_of(field, lines):
+    counts = (await MemoryCluster(logs=[lines]).search(count={"fields": [field]})).counts
+    return [(*group.values, group.count, group.condition) for group in counts]
+
+
+async def test_each_element_counts_once_under_its_most_frequent_spelling():
+    lines = [{"tags": tags} for tags in (["api", "slow", "slow"], ["SLOW"], "slow", [])]
+    assert await groups_of("tags", lines) == [
+        ("slow", 3, "tags===slow"),
+        ("", 1, 'tags===""'),
+        ("api", 1, "tags===api"),
+    ]
+
+
+async def test_long_values_stay_apart_and_show_their_ends():
+    lines = [{"exception": "frame\n" * 100 + last} for last in ("KeyError", "TimeoutError")]
+    groups = await groups_of("exception", lines)
+    assert {value.split()[-1] for value, _, _ in groups} == {"KeyError", "TimeoutError"}
+
+
+async def test_a_custom_level_counts_as_the_level_of_its_severity_number():
+    lines = [{"level": "error"}, {"level": "SECURITY", "severity_number": 19}]
+    assert await groups_of("level", lines) == [("ERROR", 2, "level=ERROR")]
+    _, hit = (await MemoryCluster(logs=[lines]).search(interpret=True)).hits
+    assert (hit.line.level, hit.line.standard_level) == ("SECURITY", "ERROR")
+
+
+async def test_a_line_with_too_many_combinations_is_reported():
+    cluster = MemoryCluster(logs=[[{"a": list(range(1000))}, {"a": 1}]])
+    result = await cluster.search(count={"fields": ["a"] * 4})
+    assert [group.count for group in result.counts] == [1]
+    assert "offset 0 was not counted" in result.progress.failures[0].message
+
+
+async def test_the_spellings_of_one_value_count_towards_the_memory_limit():
+    cluster = MemoryCluster(logs=[[{"a": ("X" * n).ljust(100, "x")} for n in range(100)]])
+    cluster.memory_bytes = 5000
+    with pytest.raises(ServiceError, match="too many groups"):
+        await cluster.search(count={"fields": ["a"]})
