@@ -17,6 +17,7 @@ import re
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.queries.language import foreign_syntax
+from millstream_server.logs.queries.language.groups import InGroup
 from millstream_server.logs.queries.language.terms import (
     AllOf,
     AnyOf,
@@ -47,7 +48,7 @@ _UNICODE_CLASSES_MAX = 32
 _SPACE = re.compile(r"\s*")
 _KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
 _NAME = re.compile(r"[\w@][\w.@/-]*+")
-_OPERATOR = re.compile(r"\s*+(==|=|!=|<=|>=|<|>|~|!~)\s*")
+_OPERATOR = re.compile(r"\s*+(===|==|=|!=|<=|>=|<|>|~|!~)\s*")
 _QUOTES = "\"'"
 _COMPARISONS: dict[str, Comparison] = {
     "<": operator.lt,
@@ -178,6 +179,8 @@ class _Parser:
     def _condition(self, field: Field, sign: str) -> Term:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
             raise QueryError(f"a value is missing after {sign}", self._at)
+        if sign == "===":
+            return InGroup(field, "*".join(self._pieces()))
         if sign in _COMPARISONS:
             return self._comparison(field, _COMPARISONS[sign])
         is_negated = sign.startswith("!")

@@ -104,7 +104,7 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
                     since_ms=since_ms,
                     until_ms=until_ms,
                     newest_first=newest_first,
-                    after=one.after and {"timestamp_ms": one.after[0], "offset": one.after[1]},
+                    after=one.after and one.after._asdict(),
                     hits_max=random.choice((1, 5, 999)),
                 )
                 scanning.append((chunk, response))
