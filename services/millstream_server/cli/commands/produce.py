@@ -1,20 +1,25 @@
 """``millstream produce``: sends the lines of stdin or of a file as records."""
 
 import io
+import shlex
 from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
-from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.graceful_stop import GracefulStop
+from millstream_server.cli.records.input_advice import with_advice
 from millstream_server.cli.records.input_source import InputSource
 from millstream_server.cli.records.record_format import unescape
 from millstream_server.cli.records.record_input import JsonReader, LineReader, parse_headers
 from millstream_server.cli.records.text_input import TextInput
+from millstream_server.logs.entries.decompression import compression_of
 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _ACKS = ("all", "-1", "1", "0")
@@ -90,8 +95,8 @@ def produce(
             "-J",
             "--json",
             help="Read each line as a JSON record, in the format of `millstream consume "
-            "--format jsonl` or `kcat -J`. The record keeps its partition, key, value, "
-            "headers and timestamp.",
+            "--format jsonl`, `millstream search` or `kcat -J`. The record keeps its partition, "
+            "key, value, headers and timestamp.",
         ),
     ] = False,
     raw: Annotated[
@@ -99,11 +104,13 @@ def produce(
         typer.Option(
             "--raw",
             help="Send the input unchanged. By default, input that starts with a byte-order mark "
-            "is converted to UTF-8.",
+            "is converted to UTF-8, and a compressed file is not split into records.",
         ),
     ] = False,
 ) -> None:
     """Send each line of stdin or a file as a record.
+
+    For logs, use `millstream ship`, which keeps their times and joins stack traces.
 
     The command fails if it cannot connect within `--timeout`. To start it during an outage, pass a
     long one, such as `--timeout 24h`. Once connected, it outlasts any outage while a program writes
@@ -114,7 +121,7 @@ def produce(
 
     With `--format json`, the command prints the partition and offset of each record. For example:
 
-        millstream produce logs -f app.log -z zstd
+        millstream produce orders -f orders.jsonl -z zstd
     """
     from millstream_server.cli.records.line_sender import LineSender
 
@@ -143,19 +150,38 @@ def produce(
     if "message.max.bytes" not in invocation.properties:
         config["max.request.size"] = _RECORD_BYTES_MAX
     with InputSource.open(file) as source, GracefulStop(invocation, source) as stop:
+        if file != "-" and source.size and not (raw or from_json):
+            _reject_compressed_file(file, topic)
         with (
             _progress(invocation, topic, source) as progress,
             LineSender(invocation, config, source, stop, topic, partition) as sender,
         ):
             if source.isatty():
                 invocation.output.note(f"each line is a record for {topic}; press Ctrl-D to finish")
-            lines = TextInput(io.BufferedReader(source), raw=raw)
-            if lines.note:
-                invocation.output.note(lines.note)
+            text = TextInput(io.BufferedReader(source), raw=raw)
+            if text.note:
+                invocation.output.note(text.note)
+            lines = (
+                text if raw or from_json else with_advice(text, invocation.output.note, now_ms())
+            )
             sender.send_lines(lines, json_reader.read if from_json else read_text, progress)
         for note in json_reader.notes():
             invocation.output.note(note)
         sender.report()
+
+
+def _reject_compressed_file(path: str, topic: str) -> None:
+    """Raise CommandError if splitting a file at line feeds would leave unreadable fragments."""
+    with Path(path).open("rb") as file:
+        start = file.tell()  # On macOS, /dev/stdin shares its position with stdin.
+        first, second = file.readline(_RECORD_BYTES_MAX), file.readline(_RECORD_BYTES_MAX)
+        file.seek(start)
+    if (codec := compression_of(first)) and second and not compression_of(second):
+        command = shlex.join(["millstream", "ship", path, "--topic", topic])
+        raise CommandError(
+            f"{path} is compressed with {codec}, so nothing was sent: "
+            f"`{command}` sends its lines, and --raw sends the compressed bytes"
+        )
 
 
 def _progress(

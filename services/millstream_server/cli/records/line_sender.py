@@ -8,7 +8,7 @@ connection always has a timeout, because a wrong address looks the same as an ou
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from time import monotonic, sleep
+from time import monotonic, sleep, time
 from typing import Any, Self
 
 from millstream import (
@@ -98,6 +98,9 @@ class LineSender:
         self._unreported = _Failures()
         # The error for each unknown partition, so that the producer waits for it only once.
         self._missing: dict[int, Any] = {}
+        # The partition of the last record without a key, and the millisecond after its send.
+        self._keyless_partition = 0
+        self._keyless_ms = 0
         self._aborted = False
         # The last line that was read, if the command stopped before the end of its input.
         self._stopped_at: int | None = None
@@ -203,6 +206,10 @@ class LineSender:
         if record.get("partition") in self._missing:
             self._fail(number, self._missing[record["partition"]])
             return
+        is_keyless = record["key"] is None and record.get("partition") is None
+        if is_keyless and int(time() * 1000) == self._keyless_ms:
+            # Timestamps give the order of the input only if the partition changes between them.
+            record["partition"] = self._keyless_partition
         try:
             receipt = self._buffer(record)
         except MillstreamError as error:
@@ -213,6 +220,9 @@ class LineSender:
                 self._aborted = not isinstance(error, RecordTooLargeError)
         else:
             self._pending.append((number, receipt))
+            if is_keyless:
+                self._keyless_partition = receipt.batch.partition
+                self._keyless_ms = int(time() * 1000)
 
     @property
     def _keeps_waiting(self) -> bool:
@@ -345,6 +355,8 @@ class LineSender:
             unread = f"; the input was not read after line {self._stopped_at}"
         if failures.count:
             text = failures.describe(self._invocation.bootstrap_servers) + unread
+            if self._missing:
+                text += "; -p 0 sends all records to one partition"
             total = failures.count + self._delivered
             code = EXIT_FAILED if isinstance(failures.error, str) else exit_code_of(failures.error)
             raise CommandError(f"{failures.count} of {total} records were not sent {text}", code)

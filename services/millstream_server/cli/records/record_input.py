@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from millstream_server.logs.entries.decompression import compression_of
+
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _KCAT_FIELDS = {"payload": "value", "ts": "timestampMs"}
@@ -19,7 +21,6 @@ _FIELDS = frozenset(
 _UNKNOWN_FIELDS_NAMED = 10
 # Brokers reject larger timestamps, which are probably in microseconds or nanoseconds.
 _TIMESTAMP_MS_MAX = 100_000_000_000_000
-_COMPRESSED = {"gzip": b"\x1f\x8b", "zstd": b"\x28\xb5\x2f\xfd"}
 
 
 @dataclass(frozen=True)
@@ -48,7 +49,7 @@ class LineReader:
 
 
 class JsonReader:
-    """Reads lines in the format of ``record_format.record_object``, or of ``kcat -J``."""
+    """Reads lines in the format of ``record_format.record_object``, ``search`` or ``kcat -J``."""
 
     def __init__(self) -> None:
         self._untimed = 0
@@ -67,6 +68,8 @@ class JsonReader:
                     "to send each line unchanged)"
                 )
             found = _from_kcat(found)
+        elif isinstance(found.get("value"), dict) and "timestampMs" in found:
+            found["value"] = _text_of_value(line)
         headers = found.get("headers") or []
         if not isinstance(headers, list) or not all(isinstance(header, dict) for header in headers):
             raise ValueError("headers is not a list of objects")
@@ -101,9 +104,11 @@ class JsonReader:
 
 
 def _json_object(line: bytes) -> dict[str, Any]:
-    for name, magic in _COMPRESSED.items():
-        if line.startswith(magic):
-            raise ValueError(f"the input is compressed: pipe it through {name} -dc")
+    if codec := compression_of(line):
+        raise ValueError(
+            f"the input is compressed: pipe it through {codec} -dc, "
+            "or use `millstream ship` for a log file"
+        )
     try:
         # Files that were concatenated may have a byte-order mark at the start of any line.
         found = json.loads(line.decode("utf-8-sig"))
@@ -120,6 +125,18 @@ def _json_object(line: bytes) -> dict[str, Any]:
     if not isinstance(found, dict):
         raise ValueError("not a JSON object; jq -c '.[]' turns a list into lines")
     return found
+
+
+def _text_of_value(line: bytes) -> str:
+    """Return the JSON object of a saved hit as it is written. Encoding it again would change its
+    numbers and drop repeated keys."""
+    import msgspec
+
+    try:
+        fields = msgspec.json.decode(line.decode("utf-8-sig"), type=dict[str, msgspec.Raw])
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(str(error)) from None
+    return bytes(fields["value"]).decode()
 
 
 def _from_kcat(found: dict[str, Any]) -> dict[str, Any]:

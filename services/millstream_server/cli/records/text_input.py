@@ -27,6 +27,7 @@ class TextInput:
                 self._encoding = encoding
                 self.note = (
                     f"the input is {encoding[:6].upper()}, sent as UTF-8; --raw sends it unchanged"
+                    "; for a log file, use `millstream ship`"
                 )
 
     def __iter__(self) -> Iterator[bytes]:

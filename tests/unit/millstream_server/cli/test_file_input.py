@@ -1,5 +1,7 @@
-"""``produce -J`` and ``group reset --from-file`` read their files completely, or say why not."""
+"""``produce`` and ``group reset --from-file`` read their files completely, or say why not."""
 
+import base64
+import gzip
 import json
 
 import pytest
@@ -20,7 +22,7 @@ def run(cluster, capsys, tmp_path):
 
     def run(*words, text=None):
         if text is not None:
-            (tmp_path / "input").write_text(text)
+            (tmp_path / "input").write_bytes(text.encode() if isinstance(text, str) else text)
             words += (str(tmp_path / "input"),)
         code = main([*words, "-b", cluster.bootstrap_servers])
         return code, *capsys.readouterr()
@@ -140,3 +142,63 @@ def test_unusual_records_survive_an_export_and_an_import(run):
     found = [json.loads(line) for line in text.rstrip("\n").split("\n")]
     for record, wanted in zip(found, saved, strict=True):
         assert {name: record[name] for name in wanted} == wanted
+
+
+def records(run, topic):
+    text = run("consume", topic, "-o", "start", "-e", "--format", "jsonl")[1]
+    return [json.loads(line) for line in text.split("\n")[:-1]]
+
+
+def stored_bytes(run, topic):
+    return b"\n".join(
+        record["value"].encode() if "value" in record else base64.b64decode(record["valueBase64"])
+        for record in records(run, topic)
+    )
+
+
+def test_a_compressed_file_is_split_into_records_only_with_raw(run):
+    data = gzip.compress(b"first\nsecond\n", compresslevel=0, mtime=0)
+    code, _, err = run("produce", "packed", "-f", text=data)
+    assert (code, "compressed with gzip" in err, "millstream ship" in err) == (1, True, True)
+    assert run("produce", "packed", "--raw", "-f", text=data)[0] == 0
+    assert stored_bytes(run, "packed") == data
+
+
+@pytest.mark.parametrize(
+    ("topic", "data", "advice"),
+    [
+        ("blob", gzip.compress(b"a", compresslevel=0, mtime=0), "compressed with gzip"),
+        ("latin", b"tea\n" * 500 + b"caf\xe9\nth\xe9", "line 501 is not UTF-8"),
+        ("wide-text", "failed".encode("utf-16-le"), "line 1 is not UTF-8"),
+        ("timed-json", b'{"time": "2026-01-05T08:00:00Z"}', "line 1 has its own time"),
+        (
+            "timed-text",
+            b"hello" + b"\n2026-01-05 08:00:00,1 INFO up" * 2,
+            "line 2 has its own time",
+        ),
+        ("ordinary", "café\n1767600000".encode(), ""),
+    ],
+    ids=lambda value: "" if isinstance(value, bytes) else None,
+)
+def test_input_for_ship_is_named_once_and_sent_unchanged(run, topic, data, advice):
+    code, _, err = run("produce", topic, "-f", text=data)
+    assert (code, advice in err, err.count("millstream ship")) == (0, True, bool(advice))
+    assert stored_bytes(run, topic) == data
+
+
+def test_lines_that_are_spread_over_partitions_sort_in_the_order_of_the_input(run):
+    run("topic", "create", "spread", "-p", "6")
+    values = [f"{number:080}" for number in range(8000)]
+    run("produce", "spread", "-X", "batch.size=16384", "-f", text="\n".join(values))
+    hits = [json.loads(line) for line in run("search", "spread")[1].splitlines()]
+    assert [hit["value"] for hit in hits] == values
+    assert len({hit["partition"] for hit in hits}) > 1
+
+
+def test_saved_hits_are_loaded_with_their_bytes_and_times(run):
+    run("produce", "incident", "-H", "host=a", "-f", text='{"n": 1.10,  "n":"\\u00e9"}\ntext\n')
+    code, _, err = run("produce", "loaded", "-J", "-f", text=run("search", "incident")[1])
+    assert (code, err) == (0, "sent 2 records to loaded\n")
+    assert records(run, "loaded") == [
+        {**hit, "topic": "loaded"} for hit in records(run, "incident")
+    ]
