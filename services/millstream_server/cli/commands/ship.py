@@ -96,7 +96,7 @@ def ship(
     Lines from stdin or a command wait in a spool on the disk, which outlasts an outage and a
     restart. A command keeps its input, output, signals and exit code:
 
-        ./worker 2>&1 | millstream ship --service worker
+        journalctl -o json -f | millstream ship
         millstream ship -- ./worker --fast
     """
     files, command = _files_and_command(inputs or [])
