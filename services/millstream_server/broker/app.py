@@ -49,6 +49,7 @@ from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
+from millstream_server.logs.ingestion.workers import ConversionWorkers
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.scanning.workers import Workers
@@ -125,6 +126,7 @@ class BrokerApp:
             clock,
         )
         self._search_workers = Workers(config.search_workers)
+        self._conversion_workers = ConversionWorkers(config.conversion_workers)
         self._disk: Disk | None = None
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
@@ -249,6 +251,7 @@ class BrokerApp:
             config.topic_defaults,
             config.request_bytes_max,
             config.throttle_retry_ms,
+            self._conversion_workers,
         )
         self._servicer = BrokerServicer(
             self.replicas,
@@ -370,8 +373,9 @@ class BrokerApp:
         await self.end_threads()
 
     async def end_threads(self) -> None:
-        """Stop the threads and the search workers, which perform disk I/O."""
+        """Stop the threads and the worker processes, which may perform disk I/O."""
         await self._search_workers.close()
+        await self._conversion_workers.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []

@@ -99,17 +99,19 @@ def _add_column(parts: list[bytes], ends_number: int, items: Sequence[bytes | No
 
 def _encode_headers(headers: Sequence[RecordHeaders], name_errors: str) -> bytes:
     message = RawHeaderColumns()
-    flat = [header for of_record in headers for header in of_record]
+    # The log lines of one source all have the same headers, which are then encoded only once.
+    repeats = len(headers) if headers and headers.count(headers[0]) == len(headers) else 1
+    flat = headers[0] if repeats > 1 else [header for of_record in headers for header in of_record]
     message.record_ends = array("I", accumulate(map(len, headers))).tobytes()
     names = [name.encode("utf-8", name_errors) for name, _ in flat]
-    message.name_ends = array("I", accumulate(map(len, names))).tobytes()
-    message.names = b"".join(names)
+    message.name_ends = array("I", [*accumulate([*map(len, names)] * repeats)]).tobytes()
+    message.names = b"".join(names) * repeats
     values = [value for _, value in flat]
-    nulls = [index for index, value in enumerate(values) if value is None]
     present = [value or b"" for value in values]
-    message.value_ends = array("I", accumulate(map(len, present))).tobytes()
-    message.values = b"".join(present)
-    if nulls:
+    message.value_ends = array("I", [*accumulate([*map(len, present)] * repeats)]).tobytes()
+    message.values = b"".join(present) * repeats
+    if None in values:
+        nulls = [index for index, value in enumerate(values * repeats) if value is None]
         message.null_values = array("I", nulls).tobytes()
     encoded: bytes = message.SerializeToString()
     return encoded

@@ -13,6 +13,7 @@ from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.record_pb2 import Header
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers
@@ -22,12 +23,15 @@ from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.node_calls import unless_fenced
+from millstream_server.logs.ingestion.writer import Lines
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.runtime.transport.client_tasks import results_of
 
 _DELTA_MS_MIN = -(1 << 31)
+# The options with which log lines are appended.
+_DEFAULT_OPTIONS = pb.PublishRequest()
 _ACKS = frozenset(pb.Acks.values())
 
 
@@ -84,6 +88,35 @@ class Publishing:
         finally:
             self._appender.budget.give_back(size)
         return _merge(len(records), groups.values(), responses)
+
+    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
+        """Like ``publish``. A leader that is ready builds the batches directly from the columns."""
+        topic, size, now_ms = (
+            self._routing.image.topic(name),
+            lines.size_bytes,
+            self._clock.wall_ms(),
+        )
+        times = [now_ms if time is None else time for time in lines.timestamps_ms]
+        is_valid = (
+            size <= self._config.request_bytes_max
+            and len(times) <= self._config.publish_records_max
+            and 0 <= min(times) <= max(times) <= TIMESTAMP_MS_MAX
+        )
+        try:
+            if is_valid and topic and self._routing.remote_leader(topic, partition, False) is None:
+                self._appender.budget.take(size, self._config.throttle_retry_ms)
+                try:
+                    batches = _build_batches(
+                        lines.values, lines.keys, lines.headers, times, _DEFAULT_OPTIONS
+                    )
+                    await self._submit(topic, partition, batches, _DEFAULT_OPTIONS)[1]
+                    return
+                finally:
+                    self._appender.budget.give_back(size)
+        except ServiceError as error:
+            if not not_ready(error):
+                raise
+        await self.publish(_request_of(name, partition, lines), caller)
 
     async def writable_topic(self, name: str, caller: Caller) -> TopicState:
         """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
@@ -215,21 +248,10 @@ class Publishing:
         times = [
             record.timestamp_ms if record.HasField("timestamp_ms") else now_ms for record in records
         ]
-        loop = asyncio.get_running_loop()
-        # The future does not hold the append, since that would create a reference cycle per call.
-        future: asyncio.Future[None] = loop.create_future()
-        append = Append(
-            topic.topic_id,
-            number,
-            _build_batches(records, times, request),
-            # A unary call needs a response, so acks=0 is treated as acks=1.
-            acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
-            timeout_ms=request.timeout_ms,
-            received_at_s=loop.time(),
-            done=partial(_settle, future),
+        append, done = self._submit(
+            topic, number, _build_batches(*_columns(records), times, request), request
         )
-        self._appender.submit(append)
-        await future
+        await done
         response = pb.PublishResponse(durability=append.durability)
         add, base_offset = response.records.add, append.base_offset
         for index, time in enumerate(times):
@@ -239,6 +261,25 @@ class Publishing:
                 timestamp_ms=append.append_timestamp_ms if append.log_append_time else time,
             )
         return response
+
+    def _submit(
+        self, topic: TopicState, number: int, batches: list[bytes], request: pb.PublishRequest
+    ) -> tuple[Append, asyncio.Future[None]]:
+        loop = asyncio.get_running_loop()
+        # The future does not hold the append, since that would create a reference cycle per call.
+        future: asyncio.Future[None] = loop.create_future()
+        append = Append(
+            topic.topic_id,
+            number,
+            batches,
+            # A unary call needs a response, so acks=0 is treated as acks=1.
+            acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
+            timeout_ms=request.timeout_ms,
+            received_at_s=loop.time(),
+            done=partial(_settle, future),
+        )
+        self._appender.submit(append)
+        return append, future
 
 
 def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None) -> None:
@@ -250,27 +291,24 @@ def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None)
         future.set_result(None)
 
 
-def _build_batches(
-    records: Sequence[pb.PublishRecord], times: Sequence[int], request: pb.PublishRequest
-) -> list[bytes]:
-    """Build one batch, or several if the timestamps are too far apart for a single batch."""
-    batches = []
-    begin = 0
-    for end in range(1, len(records) + 1):
-        if end == len(records) or not (
-            _DELTA_MS_MIN <= times[end] - times[begin] <= TIMESTAMP_DELTA_MS_MAX
-        ):
-            batches.append(_build(records[begin:end], times[begin:end], request, begin))
-            begin = end
-    return batches
+def _request_of(topic: str, partition: int, lines: Lines) -> pb.PublishRequest:
+    request = pb.PublishRequest(topic=topic, partition=partition)
+    add, shared, template = request.records.add, None, b""
+    for value, time, key, headers in zip(
+        lines.values, lines.timestamps_ms, lines.keys, lines.headers, strict=True
+    ):
+        if (key, headers) != shared:
+            shared = key, headers
+            listed = [Header(name=name, value=content) for name, content in headers]
+            template = pb.PublishRecord(key=key, headers=listed).SerializeToString()  # type: ignore[arg-type]
+        add(value=value, timestamp_ms=time).MergeFromString(template)
+    return request
 
 
-def _build(
+def _columns(
     records: Sequence[pb.PublishRecord],
-    times: Sequence[int],
-    request: pb.PublishRequest,
-    begin: int,
-) -> bytes:
+) -> tuple[list[bytes | None], list[bytes | None], list[RecordHeaders]]:
+    """Return the values, keys and headers of records."""
     keys, values = [], []
     headers: list[RecordHeaders] = []
     for record in records:
@@ -288,23 +326,43 @@ def _build(
             )
         else:
             headers.append(())
-    base, count = times[0], len(records)
-    payload = encode_records(
-        values,
-        None if keys.count(None) == count else keys,
-        None if times.count(base) == count else [time - base for time in times],
-        headers if any(headers) else None,
-    )
-    producer_id = request.producer_id
-    return build_batch(
-        payload,
-        record_count=count,
-        base_timestamp_ms=base,
-        max_timestamp_ms=max(times),
-        producer_id=producer_id,
-        producer_epoch=request.producer_epoch,
-        base_sequence=(request.base_sequence + begin) % SEQUENCE_MODULUS if producer_id else 0,
-    )
+    return values, keys, headers
+
+
+def _build_batches(
+    values: Sequence[bytes | None],
+    keys: Sequence[bytes | None],
+    headers: Sequence[RecordHeaders],
+    times: Sequence[int],
+    request: pb.PublishRequest,
+) -> list[bytes]:
+    """Build one batch, or several if the timestamps are too far apart for a single batch."""
+    batches = []
+    begin, total, producer_id = 0, len(times), request.producer_id
+    are_close = max(times) - min(times) <= TIMESTAMP_DELTA_MS_MAX
+    for end in range(total if are_close else 1, total + 1):
+        base, count = times[begin], end - begin
+        if end < total and _DELTA_MS_MIN <= times[end] - base <= TIMESTAMP_DELTA_MS_MAX:
+            continue
+        own_keys, own_times, own_headers = keys[begin:end], times[begin:end], headers[begin:end]
+        payload = encode_records(
+            values[begin:end],
+            None if own_keys.count(None) == count else own_keys,
+            None if own_times.count(base) == count else [time - base for time in own_times],
+            own_headers if any(own_headers) else None,
+        )
+        batch = build_batch(
+            payload,
+            record_count=count,
+            base_timestamp_ms=base,
+            max_timestamp_ms=max(own_times),
+            producer_id=producer_id,
+            producer_epoch=request.producer_epoch,
+            base_sequence=(request.base_sequence + begin) % SEQUENCE_MODULUS if producer_id else 0,
+        )
+        batches.append(batch)
+        begin = end
+    return batches
 
 
 def _merge(

@@ -11,22 +11,26 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Protocol, Self
+from typing import Protocol, Self, TypeVar
 
 from msgspec import Struct
 
+from millstream.record.columns import RecordHeaders
 from millstream.transport.tracebacks import without_tracebacks
-from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1.record_pb2 import Header
 from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, check_record_size, settings
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.workers import ConversionWorkers
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
-from millstream_server.runtime.transport.client_tasks import results_of
+from millstream_server.runtime.transport.client_tasks import (
+    results_of,
+    time_is_up,
+    yield_time_slice,
+)
 
 _PERMANENT_FOR_A_TOPIC = frozenset(
     {
@@ -47,6 +51,12 @@ _PERMANENT_FOR_A_RECORD = frozenset(
 # Records are published in portions of at most this size.
 _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
+# The most that tags, lengths and the timestamp add to a record and to a header in a `Publish`.
+_RECORD_FRAMING_BYTES, _HEADER_FRAMING_BYTES = 26, 15
+# Converting this much takes about a millisecond, which is too little to be worth a worker's time.
+_ON_LOOP_BYTES_MAX = 32 * 1024
+
+_Result = TypeVar("_Result")
 
 
 def _unavailable(error: ServiceError) -> ServiceError:
@@ -54,6 +64,27 @@ def _unavailable(error: ServiceError) -> ServiceError:
     return ServiceError(
         Reason.UNAVAILABLE, f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
     )
+
+
+class Lines(Struct):
+    """Lines for one partition, as columns with one entry per line."""
+
+    values: list[bytes] = []
+    #: None stands for the time of the append.
+    timestamps_ms: list[int | None] = []
+    keys: list[bytes | None] = []
+    headers: list[RecordHeaders] = []
+    #: An upper bound of their size in a `Publish`.
+    size_bytes: int = 0
+
+    def __getitem__(self, part: slice) -> "Lines":
+        return Lines(
+            self.values[part],
+            self.timestamps_ms[part],
+            self.keys[part],
+            self.headers[part],
+            self.size_bytes,
+        )
 
 
 class Publisher(Protocol):
@@ -65,8 +96,8 @@ class Publisher(Protocol):
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
         """Return the partition for a key."""
 
-    async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
-        """Append records. Raises ServiceError."""
+    async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
+        """Append lines to a topic, and wait for all in-sync replicas. Raises ServiceError."""
 
 
 class Budget(Protocol):
@@ -84,17 +115,19 @@ class Source(Struct, frozen=True):
 
     topic: str
     key: bytes | None
-    # An encoded `PublishRecord` with only the key and the headers.
-    template: bytes
+    headers: RecordHeaders
     shared_bytes: int
 
     @classmethod
     def of(cls, topic: str, key: bytes | None, headers: Mapping[str, bytes | None]) -> Self:
-        """Encode the shared parts. The result may be cached for other requests."""
-        listed = [Header(name=name, value=value) for name, value in headers.items()]
-        template = pb.PublishRecord(key=key, headers=listed)  # type: ignore[arg-type]
+        """Measure the shared parts. The result may be cached for other requests."""
         sizes = (len(name.encode()) + len(value or b"") for name, value in headers.items())
-        return cls(topic, key, template.SerializeToString(), len(key or b"") + sum(sizes))
+        return cls(topic, key, tuple(headers.items()), len(key or b"") + sum(sizes))
+
+    @property
+    def framed_bytes(self) -> int:
+        """An upper bound of what a `Publish` needs for a record, apart from its value."""
+        return self.shared_bytes + _RECORD_FRAMING_BYTES + _HEADER_FRAMING_BYTES * len(self.headers)
 
 
 class Target(Struct, frozen=True):
@@ -119,6 +152,7 @@ class LineStore(Struct, frozen=True):
     topic_defaults: Mapping[str, str]
     request_bytes_max: int
     throttle_retry_ms: int
+    workers: ConversionWorkers
 
     @contextmanager
     def writer(self, caller: Caller, size: int) -> Iterator["LineWriter"]:
@@ -148,7 +182,7 @@ class LineWriter:
         self._portion_bytes_max = min(_PORTION_BYTES, store.request_bytes_max // 2)
         self._topics: dict[str, TopicState | ServiceError] = {}
         # One request per partition, so that a rejected request has stored nothing.
-        self._portion: dict[tuple[str, int], list[pb.PublishRecord]] = {}
+        self._portion: dict[tuple[str, int], Lines] = {}
         self._portion_records = 0
         self._portion_bytes = 0
 
@@ -168,6 +202,18 @@ class LineWriter:
         partition = store.publisher.partition_for(topic, source.key)
         return Target(source, partition, settings(topic.configs, store.topic_defaults))
 
+    async def convert(
+        self, size_bytes: int, function: Callable[..., _Result], *arguments: object
+    ) -> _Result:
+        """Call a pure function that converts ``size_bytes`` of a request: in a worker process,
+        unless that is little. See ``ConversionWorkers.run``."""
+        if size_bytes <= _ON_LOOP_BYTES_MAX:
+            return function(*arguments)
+        try:
+            return await self._store.workers.run(function, *arguments)
+        except ServiceError as error:
+            raise _unavailable(error) from None
+
     async def add(self, target: Target, line: bytes, timestamp_ms: int | None) -> None:
         """Add a line or reject it, first publishing the current portion if it is full."""
         try:
@@ -175,19 +221,32 @@ class LineWriter:
         except ServiceError as error:
             self.reject(1, error)
             return
-        record = pb.PublishRecord.FromString(target.source.template)
-        record.value = line
-        if timestamp_ms is not None:
-            record.timestamp_ms = timestamp_ms
-        size = record.ByteSize()
-        if (
-            self._portion_records == _PORTION_RECORDS
-            or self._portion_bytes + size > self._portion_bytes_max
-        ):
+        size = target.source.framed_bytes + len(line)
+        if not self._has_space(1, size):
             await self._flush()
-        self._portion.setdefault((target.source.topic, target.partition), []).append(record)
-        self._portion_records += 1
-        self._portion_bytes += size
+        self._extend(target, (line,), (timestamp_ms,), size)
+
+    async def add_all(
+        self, target: Target, lines: Sequence[bytes], timestamps_ms: Sequence[int | None]
+    ) -> None:
+        """Like ``add`` for each line, but much cheaper."""
+        if time_is_up():
+            await yield_time_slice()
+        if not lines:
+            return
+        lengths = list(map(len, lines))
+        size = len(lines) * target.source.framed_bytes + sum(lengths)
+        if (
+            self._has_space(len(lines), size)
+            and max(lengths) <= target.line_bytes_max
+            and self._are_in_bounds(target, timestamps_ms)
+        ):
+            self._extend(target, lines, timestamps_ms, size)
+        elif middle := len(lines) // 2:
+            await self.add_all(target, lines[:middle], timestamps_ms[:middle])
+            await self.add_all(target, lines[middle:], timestamps_ms[middle:])
+        else:
+            await self.add(target, lines[0], timestamps_ms[0])
 
     def reject(self, count: int, error: ServiceError) -> None:
         """Count lines that can never be stored."""
@@ -210,27 +269,55 @@ class LineWriter:
         if violation := bounds.violation(timestamp_ms, self._store.clock.wall_ms()):
             raise ServiceError(Reason.INVALID_REQUEST, violation)
 
+    def _are_in_bounds(self, target: Target, timestamps_ms: Sequence[int | None]) -> bool:
+        if (bounds := target.settings.timestamp_bounds) is None:
+            return True
+        now_ms = self._store.clock.wall_ms()
+        return not any(bounds.violation(time, now_ms) for time in timestamps_ms if time is not None)
+
+    def _has_space(self, count: int, size: int) -> bool:
+        return (
+            self._portion_records + count <= _PORTION_RECORDS
+            and self._portion_bytes + size <= self._portion_bytes_max
+        )
+
+    def _extend(
+        self,
+        target: Target,
+        values: Sequence[bytes],
+        timestamps_ms: Sequence[int | None],
+        size: int,
+    ) -> None:
+        source, count = target.source, len(values)
+        if (lines := self._portion.get((source.topic, target.partition))) is None:
+            lines = self._portion[source.topic, target.partition] = Lines()
+        lines.values += values
+        lines.timestamps_ms += timestamps_ms
+        lines.keys += [source.key] * count
+        lines.headers += [source.headers] * count
+        lines.size_bytes += size
+        self._portion_records += count
+        self._portion_bytes += size
+
     async def _flush(self) -> None:
         portion, self._portion = self._portion, {}
         self._portion_records = self._portion_bytes = 0
         calls = [self._publish(*partition, records) for partition, records in portion.items()]
         await (calls[0] if len(calls) == 1 else results_of(calls))
 
-    async def _publish(self, topic: str, partition: int, records: list[pb.PublishRecord]) -> None:
+    async def _publish(self, topic: str, partition: int, records: Lines) -> None:
         """Publish records. If the leader rejects them because of an invalid record, publish each
         half separately, until only the invalid records remain."""
         try:
-            await self._store.publisher.publish(
-                pb.PublishRequest(topic=topic, partition=partition, records=records), self._caller
-            )
+            await self._store.publisher.publish_lines(topic, partition, records, self._caller)
             self._has_stored = True
             return
         except ServiceError as error:
             if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
                 raise _unavailable(error) from None
-            if len(records) == 1:
+            if len(records.values) == 1:
                 self.reject(1, ServiceError(error.reason, f"{error.message} (topic {topic})"))
                 return
-        middle = len(records) // 2
+        middle = len(records.values) // 2
         await self._publish(topic, partition, records[:middle])
         await self._publish(topic, partition, records[middle:])

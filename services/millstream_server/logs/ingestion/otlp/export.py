@@ -1,4 +1,4 @@
-"""Serves OTLP's `Export`, decoding one log record at a time.
+"""Serves OTLP's `Export`, converting its log records one piece at a time.
 
 An export can fail in three ways. If some records can never be stored, the response counts them in a
 partial success, and the others are stored. If no record can be stored, the export fails
@@ -20,10 +20,12 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
 from millstream_server.logs.ingestion.otlp.layout import Layout, Scope
-from millstream_server.logs.ingestion.otlp.log_records import fields_of, headers_and_origin, line_of
+from millstream_server.logs.ingestion.otlp.log_records import fields_of, headers_and_origin
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
-from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
+from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 from millstream_server.logs.ingestion.templates import key_of, topic_of
 from millstream_server.logs.ingestion.writer import (
     LineStore,
@@ -36,7 +38,12 @@ from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
-# A larger record, resource or scope is converted on a thread.
+# Records are converted in pieces whose lines have about this size. A piece takes some tens of
+# milliseconds, so a large export neither fills the memory nor keeps a worker from other senders.
+_PIECE_BYTES = 512 * 1024
+# What a line adds to the size of its record, apart from the fields of its resource and scope.
+_LINE_BYTES = 100
+# A larger resource or scope is converted on a thread.
 _ON_LOOP_BYTES_MAX = 32 * 1024
 # A sender repeats its resource and its scopes in every export, so their conversions are cached.
 _CACHED_BYTES_MAX = 2 * 1024
@@ -44,8 +51,13 @@ _CACHED_MAX = 1024
 
 _Message = TypeVar("_Message", bound=Message)
 _Result = TypeVar("_Result")
-# The core fields that a resource adds to each of its lines.
-_Origin = dict[str, object]
+
+
+class _SharedFields(Struct, frozen=True):
+    """The fields that a resource or a scope adds to each of its lines, and their rough size."""
+
+    values: dict[str, object] = {}
+    size_bytes: int = 0
 
 
 class LogExports:
@@ -67,7 +79,7 @@ class LogExports:
                 "this broker does not accept OTLP logs: otlp.logs.topic is empty",
             )
         with self._store.writer(caller, len(request)) as writer:
-            response = await _Export(self._to_source, writer).run(memoryview(request))
+            response = await _Export(self._to_source, writer, request).run()
         if (error := writer.first_error) is not None:
             self._rejections.note_records(caller.address, writer.rejected, error.message)
         return response
@@ -76,15 +88,21 @@ class LogExports:
 class _Export(Struct):
     """One export in progress."""
 
-    _to_source: Callable[[Resource], tuple[Source, _Origin]]
+    _to_source: Callable[[Resource], tuple[Source, _SharedFields]]
     _writer: LineWriter
-    _pruned: bool = False
+    _request: bytes
+    # The records that wait for their conversion, and the target of each entry.
+    _piece: list[ScopeRecords] = []
+    _targets: list[Target] = []
+    _piece_bytes: int = 0
+    _warnings: set[str] = set()
+    _unknown_field: str = ""
 
-    async def run(self, request: memoryview) -> otlp.ExportLogsServiceResponse:
+    async def run(self) -> otlp.ExportLogsServiceResponse:
         """Store the records. Raises ServiceError."""
         layout, writer = Layout(), self._writer
         try:
-            for _ in layout.scan(request):
+            for _ in layout.scan(memoryview(self._request)):
                 if time_is_up():
                     await yield_time_slice()
         except ValueError as error:
@@ -98,88 +116,123 @@ class _Export(Struct):
                 resource = scope.resource
                 target, origin = await self._target(resource)
             if isinstance(target, ServiceError):
-                writer.reject(len(scope.records), target)
+                await self._reject(len(scope.records), target)
             else:
-                await self._add_scope(target, origin, request, layout, scope)
+                await self._add_scope(target, origin, layout, scope)
+        await self._write_piece()
         await writer.finish()
         response = otlp.ExportLogsServiceResponse()
+        # Without rejected records, OTLP treats the message as a warning.
+        messages = [*sorted(self._warnings), self._unknown_field]
         if writer.first_error is not None:
             response.partial_success.rejected_log_records = writer.rejected
-            response.partial_success.error_message = writer.first_error.message
-        elif self._pruned:  # Without rejected records, OTLP treats the message as a warning.
-            response.partial_success.error_message = f"values were replaced with {TOO_DEEP}"
+            messages.insert(0, writer.first_error.message)
+        if any(messages):
+            response.partial_success.error_message = "; ".join(filter(None, messages))
         return response
 
-    async def _target(self, resource: memoryview) -> tuple[Target | ServiceError, _Origin]:
+    async def _target(self, resource: memoryview) -> tuple[Target | ServiceError, _SharedFields]:
         """Return a resource's target or the error that rejects its records, and its core fields."""
         try:
-            source, origin = await self._convert(Resource, resource, self._to_source, cache=True)
+            source, origin = await self._shared(Resource, resource, self._to_source)
         except ServiceError as error:
-            return without_tracebacks(error), {}
+            return without_tracebacks(error), _SharedFields()
         return await self._writer.target(source), origin
 
     async def _add_scope(
-        self, target: Target, origin: _Origin, request: memoryview, layout: Layout, scope: Scope
+        self, target: Target, origin: _SharedFields, layout: Layout, scope: Scope
     ) -> None:
         try:
-            shared = await self._convert(InstrumentationScope, scope.encoded, fields_of, cache=True)
+            shared = await self._shared(InstrumentationScope, scope.encoded, _scope_fields)
         except ServiceError as error:
-            self._writer.reject(len(scope.records), error)
+            await self._reject(len(scope.records), error)
             return
-        to_line = partial(line_of, origin, shared, target.line_bytes_max)
+        line_bytes = _LINE_BYTES + origin.size_bytes + shared.size_bytes
+        request, begins, ends = self._request, layout.begins, layout.ends
+        records: list[bytes] = []
         for index in scope.records:
-            if index > scope.records.start and time_is_up():
-                await yield_time_slice()
-            member = request[layout.begins[index] : layout.ends[index]]
-            try:
-                value, timestamp_ms = await self._convert(LogRecord, member, to_line)
-            except ServiceError as error:
-                self._writer.reject(1, error)
-            else:
-                await self._writer.add(target, value, timestamp_ms)
+            begin, end = begins[index], ends[index]
+            if end - begin > MESSAGE_BYTES_MAX:
+                await self._reject(1, _too_large(LogRecord, end - begin))
+                continue
+            if not (records and self._piece):
+                records = []
+                self._piece.append(
+                    ScopeRecords(origin.values, shared.values, target.line_bytes_max, records)
+                )
+                self._targets.append(target)
+            records.append(request[begin:end])
+            self._piece_bytes += end - begin + line_bytes
+            if self._piece_bytes >= _PIECE_BYTES:
+                await self._write_piece()
 
-    async def _convert(
-        self,
-        message_type: type[_Message],
-        data: memoryview,
-        convert: Callable[[_Message], _Result],
-        *,
-        cache: bool = False,
+    async def _reject(self, count: int, error: ServiceError) -> None:
+        if self._writer.first_error is None:  # A waiting record may have an earlier error.
+            await self._write_piece()
+        self._writer.reject(count, error)
+
+    async def _write_piece(self) -> None:
+        writer, targets, are_json = (
+            self._writer,
+            self._targets,
+            type(self._request) is WithJsonRecords,
+        )
+        converted = await writer.convert(self._piece_bytes, convert, self._piece, are_json)
+        self._piece, self._targets, self._piece_bytes = [], [], 0
+        self._warnings |= converted.warnings
+        self._unknown_field = self._unknown_field or converted.unknown_field
+        if converted.rejected:
+            writer.reject(
+                converted.rejected, ServiceError(Reason.INVALID_REQUEST, converted.first_problem)
+            )
+        for target, (lines, timestamps_ms) in zip(targets, converted.scopes, strict=True):
+            await writer.add_all(target, lines, timestamps_ms)
+
+    async def _shared(
+        self, message_type: type[_Message], data: memoryview, read: Callable[[_Message], _Result]
     ) -> _Result:
-        """Decode a message and convert it. With ``cache``, the result is cached for other
+        """Decode a resource or a scope, and pass it to ``read``. The result is cached for other
         exports, so the caller must not change it. Raises ServiceError."""
         result: _Result
-        if cache and len(data) <= _CACHED_BYTES_MAX:
-            result, pruned = _cached(message_type, bytes(data), convert)
+        if len(data) <= _CACHED_BYTES_MAX:
+            result, pruned = _cached(message_type, bytes(data), read)
         elif len(data) <= _ON_LOOP_BYTES_MAX:
-            result, pruned = _converted(message_type, data, convert)
+            result, pruned = _converted(message_type, bytes(data), read)
         elif len(data) <= MESSAGE_BYTES_MAX:
-            result, pruned = await asyncio.to_thread(_converted, message_type, data, convert)
+            result, pruned = await asyncio.to_thread(_converted, message_type, data, read)
         else:  # the parser would hold the GIL for too long
-            raise ServiceError(
-                Reason.RECORD_TOO_LARGE,
-                f"a {message_type.__name__} has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} "
-                "are accepted",
-            )
-        self._pruned |= pruned
+            raise _too_large(message_type, len(data))
+        if pruned:
+            self._warnings.add(PRUNED_WARNING)
         return result
 
 
+def _too_large(message_type: type[Message], size: int) -> ServiceError:
+    return ServiceError(
+        Reason.RECORD_TOO_LARGE,
+        f"a {message_type.__name__} has {size} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
+    )
+
+
 def _converted(
-    message_type: type[Message], data: bytes | memoryview, convert: Callable[[Any], Any]
+    message_type: type[Message], data: bytes | memoryview, read: Callable[[Any], Any]
 ) -> tuple[Any, bool]:
     """Return the converted message, and whether a value was replaced with ``TOO_DEEP``."""
     try:
-        message, pruned = decode(message_type, memoryview(data))
+        message, pruned = decode(message_type, bytes(data))
     except ValueError as error:
-        problem = f"a {message_type.__name__} cannot be decoded: {error}"
-        raise ServiceError(Reason.INVALID_REQUEST, problem) from None
-    return convert(message), pruned
+        raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
+    return read(message), pruned
 
 
 _cached: Callable[..., tuple[Any, bool]] = lru_cache(maxsize=_CACHED_MAX)(_converted)
 
 
-def _source_of(topic: str, key: str, resource: Resource) -> tuple[Source, _Origin]:
+def _source_of(topic: str, key: str, resource: Resource) -> tuple[Source, _SharedFields]:
     attributes, origin = headers_and_origin(resource)
-    return Source.of(topic_of(topic, attributes), key_of(key, attributes), attributes), origin
+    source = Source.of(topic_of(topic, attributes), key_of(key, attributes), attributes)
+    return source, _SharedFields(origin, len(repr(origin)))
+
+
+def _scope_fields(scope: InstrumentationScope) -> _SharedFields:
+    return _SharedFields(fields_of(scope), scope.ByteSize())

@@ -8,16 +8,29 @@ time.
 import json
 import re
 from collections.abc import Iterator
+from functools import cache
 
 # Each pattern has bounded repetitions, so that one match never holds the GIL for long.
-_SPACE = re.compile(rb"[ \t\r\n]{0,65536}+")
+_SPACE = re.compile(rb"[ \t\r\n]{1,65536}+")
 _SCALAR = re.compile(rb"[\w+.-]{1,1024}+")
 _IN_STRING = re.compile(rb'(?:[^"\\]{1,1024}+|\\.){0,256}+', re.DOTALL)
 # Everything up to the next bracket, or up to a string that is long or has escapes.
 _BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,256}+')
+# Brackets with at most this depth and size, such as a usual record, are matched in one step.
+_SHALLOW_DEPTH, _SHALLOW_BYTES = 10, 32 * 1024
 _QUOTE, _OPENING, _CLOSING = ord('"'), b"[{", b"]}"
 _OBJECT_BEGIN, _OBJECT_END = b"{}"
 _NAME_BYTES_MAX = 1024
+
+
+@cache
+def _shallow_brackets() -> re.Pattern[bytes]:
+    string, other = rb'"[^"\\]*+(?:\\.[^"\\]*+)*+"', rb'[^"\[\]{}]*+'
+    member = string
+    for _ in range(_SHALLOW_DEPTH):
+        brackets = rb"[\[{]%s(?:(?:%s)%s)*+[\]}]" % (other, member, other)
+        member = b"%s|%s" % (string, brackets)
+    return re.compile(brackets, re.DOTALL)
 
 
 class JsonCursor:
@@ -45,8 +58,9 @@ class JsonCursor:
         self._skip_space()
         data, begin = self._data, self._at
         try:
-            if scalar := _SCALAR.match(data, begin):
-                self._at = scalar.end()
+            shallow = _shallow_brackets().match(data, begin, begin + _SHALLOW_BYTES)
+            if whole := shallow or _SCALAR.match(data, begin):
+                self._at = whole.end()
             elif data[begin] == _QUOTE:
                 self._at = self._end_of_string(begin)
             elif data[begin] in _OPENING:
@@ -113,8 +127,8 @@ class JsonCursor:
             at = _end_of(_BETWEEN_BRACKETS, data, at)
 
     def _skip_space(self) -> None:
-        while (end := _end_of(_SPACE, self._data, self._at)) != self._at:
-            self._at = end
+        while space := _SPACE.match(self._data, self._at):
+            self._at = space.end()
 
     def _take(self, token: bytes) -> bool:
         self._skip_space()

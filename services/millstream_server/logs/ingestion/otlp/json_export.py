@@ -1,12 +1,10 @@
-"""Converts a logs export from OTLP/JSON to Protobuf. Does no I/O.
+"""Gives an export in OTLP/JSON the structure of a Protobuf export. Does no I/O.
 
-As with Protobuf, an invalid record does not fail the export: it is left out, and the response
-counts it in the partial success. An invalid resource or scope does the same for all its records.
-OTLP requires that unknown fields are ignored. The response warns of the first one, because a
-misspelled name loses data.
+Resources and scopes become Protobuf. Log records keep their text until they are converted to lines.
+As with Protobuf, an invalid resource or scope does not fail the export: its records are left out,
+and the response counts them in the partial success.
 """
 
-import json
 from collections.abc import Callable
 from typing import Any
 
@@ -14,23 +12,22 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
+from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX, JsonMessages
 from millstream_server.logs.ingestion.otlp.json_to_wire import (
     UnknownField,
     delimited,
-    message_bytes,
 )
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_RECORDS_MAX
 
-# The limit of one record, resource or scope, which is parsed in one step.
-PARSED_BYTES_MAX = 4 * 1024 * 1024
-# Python cannot convert messages of any depth. This is deeper than the 100 levels that Protobuf's
-# parser allows, so the broker replaces every value that was pruned here, and warns of it.
-_DEPTH_MAX = 104
 # The repeated fields that lead from the request to a log record.
 _NESTING = ("resource_logs", "scope_logs", "log_records")
 _SHARED = ("resource", "scope")
-# Shippers may pass on control characters without escaping them.
-_parse = json.JSONDecoder(strict=False).decode
+
+
+class WithJsonRecords(bytes):
+    """A serialised request in which each log record is JSON text."""
+
+    __slots__ = ()
 
 
 class JsonExport:
@@ -43,7 +40,7 @@ class JsonExport:
         self.rejected, self.first_problem = 0, ""
         self._is_abandoned = is_abandoned
         self._members = 0
-        self._warning = ""
+        self._messages = JsonMessages()
         cursor = JsonCursor(body)
         try:
             request, count = self._group(cursor, otlp.ExportLogsServiceRequest.DESCRIPTOR)
@@ -55,7 +52,7 @@ class JsonExport:
             ) from None
         if self.rejected and not count:
             raise ServiceError(Reason.INVALID_REQUEST, self.first_problem)
-        self._request = bytes(request)
+        self._request: bytes = WithJsonRecords(request)
 
     def take_request(self) -> bytes:
         """Return the serialised request, and stop holding it."""
@@ -68,13 +65,17 @@ class JsonExport:
         partial = response.partial_success
         if self.rejected:
             partial.rejected_log_records += self.rejected
-            partial.error_message = self.first_problem
-        if self._warning:
-            partial.error_message = "; ".join(filter(None, (partial.error_message, self._warning)))
+        messages = (
+            self.first_problem if self.rejected else "",
+            partial.error_message,
+            self._messages.warning,
+        )
+        if any(messages):
+            partial.error_message = "; ".join(filter(None, messages))
         return response
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
-        """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its valid records."""
+        """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its records."""
         fields = {
             name: field for field in descriptor.fields for name in (field.name, field.json_name)
         }
@@ -90,8 +91,8 @@ class JsonExport:
             else:
                 unknown = unknown or name
                 is_null = bytes(cursor.value()[:5]) == b"null"
-                if field is None and not is_null and not self._warning:
-                    self._warning = str(UnknownField(descriptor, name))
+                if field is None and not is_null and not self._messages.warning:
+                    self._messages.warning = str(UnknownField(descriptor, name))
         # Plain JSON lines are not stored, so a shipper that posts them must get an error.
         if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
             raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
@@ -123,30 +124,15 @@ class JsonExport:
         return count
 
     def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
-        """Convert a record, a resource or a scope. Returns False if it is invalid."""
+        """Add a record, a resource or a scope. Returns False if it is invalid."""
+        if text == b"null":
+            return True
+        if field.name == _NESTING[-1] and len(text) <= PARSED_BYTES_MAX:
+            out += delimited(field.number, bytes(text))
+            return True
         try:
-            if len(text) > PARSED_BYTES_MAX:
-                raise ValueError(f"it has {len(text)} bytes, and the limit is {PARSED_BYTES_MAX}")
-            try:
-                out += self._field_bytes(field, text)
-            except RecursionError:
-                out += self._field_bytes(field, JsonCursor(bytes(text)).pruned(_DEPTH_MAX))
-        except (ValueError, RecursionError) as error:
-            why = "it is nested too deeply" if isinstance(error, RecursionError) else error
-            problem = f"invalid {field.message_type.name} in JSON: {why}"
-            self.first_problem = self.first_problem or problem
+            out += delimited(field.number, self._messages.encode(field.message_type, text))
+        except ValueError as error:
+            self.first_problem = self.first_problem or str(error)
             return False
         return True
-
-    def _field_bytes(self, field: Any, text: bytes | memoryview) -> bytes:
-        document = _parse(str(text, "utf-8", "surrogateescape"))
-        if document is None:
-            return b""
-        return delimited(field.number, self._encode(field.message_type, document))
-
-    def _encode(self, descriptor: Any, document: object) -> bytes:
-        try:
-            return message_bytes(descriptor, document, strict=not self._warning)
-        except UnknownField as unknown:
-            self._warning = str(unknown)
-            return message_bytes(descriptor, document, strict=False)

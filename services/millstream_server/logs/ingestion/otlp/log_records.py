@@ -18,20 +18,58 @@ from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 # Each level covers four severity numbers, starting at 1.
-_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
+_LEVEL_NAMES = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
+_LEVELS = {index + 1: _LEVEL_NAMES[index // 4] for index in range(4 * len(_LEVEL_NAMES))}
 # The core fields that identify the sender, and their attributes.
 _ORIGIN = {"service": "service.name", "host": "host.name", "pid": "process.pid"}
+# The attributes of a record from which core fields are derived.
+_DERIVED_FROM = frozenset(
+    {*_ORIGIN.values(), "exception.type", "exception.message", "exception.stacktrace"}
+)
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
-class _Double(float):
+class Double(float):
     """A number that a line spells as ``json`` does: 1e-05 and 1e+16, not 0.00001 and 1e16."""
 
     __slots__ = ()
 
 
-# msgspec is several times as fast as ``json``. It calls the hook for each ``_Double``.
+# msgspec is several times as fast as ``json``. It calls the hook for each ``Double``.
 _encode_compactly = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(repr(number))).encode
+
+
+class PlainRecord(msgspec.Struct, gc=False):
+    """A log record whose body and attributes have JSON's types."""
+
+    time_ns: int
+    observed_ns: int
+    severity_number: int
+    severity_text: str
+    body: object
+    attributes: dict[str, object]
+    event_name: str
+    trace_id: bytes
+    span_id: bytes
+    flags: int
+    dropped_attributes_count: int
+
+
+def plain_record(record: LogRecord) -> PlainRecord:
+    """Convert the values of a Protobuf record."""
+    return PlainRecord(
+        record.time_unix_nano,
+        record.observed_time_unix_nano,
+        record.severity_number,
+        record.severity_text,
+        record.body.string_value or _plain(record.body),
+        _object(record.attributes),
+        record.event_name,
+        record.trace_id,
+        record.span_id,
+        record.flags,
+        record.dropped_attributes_count,
+    )
 
 
 def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dict[str, object]]:
@@ -55,28 +93,32 @@ def line_of(
     origin: Mapping[str, object],
     scope_fields: Mapping[str, object],
     bytes_max: int,
-    record: LogRecord,
-) -> tuple[bytes, int | None]:
-    """Return the JSON line for a log record, and its timestamp in milliseconds if it has one.
+    record: PlainRecord,
+) -> bytes:
+    """Return the JSON line for a log record.
 
     A line that would exceed ``bytes_max`` omits the core fields that only repeat attributes.
     """
-    time_ns = record.time_unix_nano or record.observed_time_unix_nano
-    attributes, level = _object(record.attributes), _level(record)
-    first: dict[str, object] = {"time": _time(time_ns)} if time_ns else {}
-    if level:
-        first["level"] = level
+    time_ns, attributes = record.time_ns or record.observed_ns, record.attributes
+    fields: dict[str, object] = {"time": _time(time_ns)} if time_ns else {}
+    if level := record.severity_text.upper() or _LEVELS.get(record.severity_number, ""):
+        fields["level"] = level
     if "logger" in scope_fields:
-        first["logger"] = scope_fields["logger"]
-    first["message"] = _plain(record.body)
-    last = _details(record, attributes, level)
-    last.update(scope_fields)
-    derived = {**_origin(attributes), **origin, **_exception(attributes)} if attributes else origin
+        fields["logger"] = scope_fields["logger"]
+    fields["message"] = record.body
+    derived = origin
+    if not _DERIVED_FROM.isdisjoint(attributes):
+        derived = {**_origin(attributes), **origin, **_exception(attributes)}
+    fields |= derived
+    _add_details(fields, record, level)
+    fields |= scope_fields
     # Formatting adds a space after each comma and colon.
-    line = msgspec.json.format(_encode_compactly({**first, **derived, **last}), indent=0)
-    if len(line) > bytes_max:
-        line = msgspec.json.format(_encode_compactly(first | last), indent=0)
-    return line, time_ns // 1_000_000 or None
+    line = msgspec.json.format(_encode_compactly(fields), indent=0)
+    if len(line) <= bytes_max:
+        return line
+    for name in derived:
+        del fields[name]
+    return msgspec.json.format(_encode_compactly(fields), indent=0)
 
 
 def _origin(attributes: Mapping[str, object]) -> dict[str, object]:
@@ -107,45 +149,46 @@ def _text(value: object) -> str:
     return value if isinstance(value, str) else "" if value is None else _encode(value)
 
 
-def _details(record: LogRecord, attributes: dict[str, object], level: str) -> dict[str, object]:
-    details: dict[str, object] = {"attributes": attributes} if attributes else {}
+def _add_details(fields: dict[str, object], record: PlainRecord, level: str) -> None:
+    if attributes := record.attributes:
+        fields["attributes"] = attributes
     if (text := record.severity_text) and text != level:
-        details["severity_text"] = text
+        fields["severity_text"] = text
     if number := record.severity_number:
-        details["severity_number"] = number
+        fields["severity_number"] = number
     if event_name := record.event_name:
-        details["event_name"] = event_name
-    if trace_id := record.trace_id:
-        details["trace_id"] = trace_id.hex()
-    if span_id := record.span_id:
-        details["span_id"] = span_id.hex()
+        fields["event_name"] = event_name
+    # An id of only zeros is invalid, and means that the record is part of no trace.
+    if any(trace_id := record.trace_id):
+        fields["trace_id"] = trace_id.hex()
+    if any(span_id := record.span_id):
+        fields["span_id"] = span_id.hex()
     if flags := record.flags:
-        details["trace_flags"] = flags
-    if observed_ns := record.observed_time_unix_nano:
-        details["observed_time"] = _time(observed_ns)
+        fields["trace_flags"] = flags
+    if observed_ns := record.observed_ns:
+        fields["observed_time"] = _time(observed_ns)
     if dropped := record.dropped_attributes_count:
-        details["dropped_attributes_count"] = dropped
-    return details
-
-
-def _level(record: LogRecord) -> str:
-    index = (record.severity_number - 1) // 4
-    return record.severity_text.upper() or (_LEVELS[index] if 0 <= index < len(_LEVELS) else "")
+        fields["dropped_attributes_count"] = dropped
 
 
 def _time(time_ns: int) -> str:
-    seconds, rest_ns = divmod(time_ns, 1_000_000_000)
-    return f"{_second(seconds)}.{rest_ns:09}Z"
+    digits = str(time_ns).zfill(10)
+    return f"{_second(digits[:-9])}.{digits[-9:]}Z"
 
 
 @lru_cache(maxsize=256)  # the records of one export usually cover only a few seconds
-def _second(seconds: int) -> str:
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
+def _second(seconds: str) -> str:
+    return f"{datetime.fromtimestamp(int(seconds), UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
+    values: dict[str, object] = {}
     # Slicing copies the repeated field to a list, which is much faster to iterate over.
-    return {pair.key: _plain(pair.value) for pair in pairs[:]} if pairs else {}
+    for pair in pairs[:]:
+        value = pair.value
+        # Trying the two usual types is cheaper than asking for the type.
+        values[pair.key] = value.string_value or value.int_value or _plain(value)
+    return values
 
 
 def _plain(value: AnyValue) -> object:
@@ -163,7 +206,7 @@ def _plain(value: AnyValue) -> object:
         case "double_value" if not math.isfinite(value.double_value):
             return _encode(value.double_value)
         case "double_value":
-            return _Double(value.double_value)
+            return Double(value.double_value)
         case "bool_value" | "int_value":
             return getattr(value, kind)
     return None

@@ -26,7 +26,7 @@ _EXPORT_LOGS = Row(
     LogExports.export,
     Operation.WRITE,
     always(ANY_TOPIC),
-    parse=bytes,
+    parse=lambda request: request,
     api="export_logs",
     quotas=WRITING,
     # Every exporter retries after UNAVAILABLE, but some drop logs after THROTTLED.

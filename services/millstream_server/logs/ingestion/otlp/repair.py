@@ -14,6 +14,7 @@ from millstream.record.wire import encode_varint
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
 TOO_DEEP = "[nested too deeply]"
+PRUNED_WARNING = f"values were replaced with {TOO_DEEP}"
 # Protobuf's parser allows 100 levels of messages. A map takes three of them, and a list two.
 _DEPTH_MAX = 96
 _PLACEHOLDER = AnyValue(string_value=TOO_DEEP).SerializeToString()
@@ -21,17 +22,17 @@ _PLACEHOLDER = AnyValue(string_value=TOO_DEEP).SerializeToString()
 _Message = TypeVar("_Message", bound=Message)
 
 
-def decode(message_type: type[_Message], data: memoryview) -> tuple[_Message, bool]:
+def decode(message_type: type[_Message], data: bytes) -> tuple[_Message, bool]:
     """Return the message, and whether a value in it was replaced with ``TOO_DEEP``. Raises
     ValueError if the bytes are not a message of this type."""
     try:
-        return message_type.FromString(bytes(data)), False
-    except DecodeError:
-        repaired, pruned = _repaired(message_type.DESCRIPTOR, data, 0)
-    try:
+        try:
+            return message_type.FromString(data), False
+        except DecodeError:
+            repaired, pruned = _repaired(message_type.DESCRIPTOR, memoryview(data), 0)
         return message_type.FromString(repaired), pruned
-    except DecodeError as error:
-        raise ValueError(str(error)) from None
+    except (DecodeError, ValueError) as error:
+        raise ValueError(f"a {message_type.__name__} cannot be decoded: {error}") from None
 
 
 def _repaired(descriptor: Any, data: memoryview, depth: int) -> tuple[bytes, bool]:

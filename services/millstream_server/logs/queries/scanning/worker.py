@@ -1,10 +1,5 @@
-"""A search worker: the process that reads and scans chunks for its broker.
+"""A search worker: the process that reads and scans chunks for its broker."""
 
-Its stdin is a socket to the broker. The worker exits when the broker closes that socket or dies.
-"""
-
-import contextlib
-import socket
 import time
 
 from millstream.record import CorruptBatchError
@@ -12,12 +7,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.scan import scan
 from millstream_server.logs.queries.scanning.source import RecordSource
-from millstream_server.logs.queries.scanning.worker_wire import LENGTH
-from millstream_server.runtime.system.memory import (
-    collect_garbage_rarely,
-    keep_big_blocks_on_the_heap,
-)
-from millstream_server.runtime.system.platform import prefer_as_oom_victim
+from millstream_server.runtime.system.worker_process import serve
 
 # A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
@@ -50,20 +40,5 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
     return pb.ScanResult(response=response)
 
 
-def main() -> None:
-    """Serve the broker until it closes the socket."""
-    # If memory runs out, the kernel spares the broker.
-    prefer_as_oom_victim()
-    keep_big_blocks_on_the_heap()
-    collect_garbage_rarely()
-    broker = socket.socket(fileno=0)
-    tasks = broker.makefile("rb")
-    with contextlib.suppress(ConnectionError):
-        while prefix := tasks.read(LENGTH.size):
-            task = pb.ScanTask.FromString(tasks.read(*LENGTH.unpack(prefix)))
-            result = run_task(task).SerializeToString()
-            broker.sendall(LENGTH.pack(len(result)) + result)
-
-
 if __name__ == "__main__":
-    main()
+    serve(lambda task: run_task(pb.ScanTask.FromString(task)).SerializeToString())

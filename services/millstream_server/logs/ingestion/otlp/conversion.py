@@ -1,0 +1,81 @@
+"""Converts encoded log records to lines, on the event loop or in a worker. Does no I/O."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+
+from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
+from millstream_server.logs.ingestion.otlp.json_records import usual_record
+from millstream_server.logs.ingestion.otlp.log_records import PlainRecord, line_of, plain_record
+from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
+
+# A current time in seconds, milliseconds or microseconds is smaller, and would fall in early 1970.
+_TIME_NS_MIN = 10**16
+_UNIT_WARNING = (
+    "a record has a time in 1970, so it is stored with the time at which it was observed or "
+    "received: timeUnixNano and observedTimeUnixNano must be in nanoseconds"
+)
+
+
+class ScopeRecords(Struct):
+    """Consecutive records of one scope, and the arguments of ``line_of`` that they share."""
+
+    origin: Mapping[str, object]
+    scope_fields: Mapping[str, object]
+    line_bytes_max: int
+    encoded: list[bytes]
+
+
+class Converted(Struct):
+    """The result of a conversion."""
+
+    #: For each ``ScopeRecords``, its lines and their timestamps in milliseconds.
+    scopes: list[tuple[list[bytes], list[int | None]]] = []
+    #: The number of invalid records, and the reason for the first.
+    rejected: int = 0
+    first_problem: str = ""
+    warnings: set[str] = set()
+    #: The warning about the first unknown field in JSON.
+    unknown_field: str = ""
+
+
+def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
+    """Convert records, and count those that are invalid."""
+    result, json_messages = Converted(), JsonMessages()
+    for scope in scopes:
+        lines: list[bytes] = []
+        timestamps_ms: list[int | None] = []
+        origin, scope_fields, bytes_max = scope.origin, scope.scope_fields, scope.line_bytes_max
+        for data in scope.encoded:
+            try:
+                record = (
+                    _of_json(data, json_messages, result)
+                    if are_json
+                    else _of_protobuf(data, result)
+                )
+            except ValueError as error:
+                result.rejected += 1
+                result.first_problem = result.first_problem or str(error)
+                continue
+            lines.append(line_of(origin, scope_fields, bytes_max, record))
+            time_ns = record.time_ns or record.observed_ns
+            if 0 < time_ns < _TIME_NS_MIN:
+                # No search of recent lines would find the line, and retention would delete it.
+                result.warnings.add(_UNIT_WARNING)
+                time_ns = record.observed_ns if record.observed_ns >= _TIME_NS_MIN else 0
+            timestamps_ms.append(time_ns // 1_000_000 or None)
+        result.scopes.append((lines, timestamps_ms))
+    result.unknown_field = json_messages.warning
+    return result
+
+
+def _of_json(text: bytes, messages: JsonMessages, result: Converted) -> PlainRecord:
+    return usual_record(text) or _of_protobuf(messages.encode(LogRecord.DESCRIPTOR, text), result)
+
+
+def _of_protobuf(data: bytes, result: Converted) -> PlainRecord:
+    record, pruned = decode(LogRecord, data)
+    if pruned:
+        result.warnings.add(PRUNED_WARNING)
+    return plain_record(record)

@@ -1,0 +1,91 @@
+"""Decodes a log record in OTLP/JSON directly, if it is written as exporters write it. Does no I/O.
+
+Other spellings, invalid values and unknown fields are left to ``json_messages``, which implements
+all of Protobuf's JSON mapping, but takes several times as long.
+"""
+
+from typing import Annotated, Any
+
+import msgspec
+from msgspec import Meta, Struct
+
+from millstream_server.logs.ingestion.otlp.log_records import Double, PlainRecord
+
+# Deeper values may need to be pruned.
+_DEPTH_MAX = 16
+_Count = Annotated[int, Meta(ge=0, lt=2**31)]
+
+
+class _Pair(Struct, forbid_unknown_fields=True, gc=False):
+    key: str
+    value: dict[str, Any]
+
+
+class _Array(Struct, forbid_unknown_fields=True, gc=False):
+    values: tuple[dict[str, Any], ...] = ()
+
+
+class _Map(Struct, forbid_unknown_fields=True, gc=False):
+    values: tuple[_Pair, ...] = ()
+
+
+class _Record(Struct, rename="camel", forbid_unknown_fields=True, gc=False):
+    time_unix_nano: int | str = 0
+    observed_time_unix_nano: int | str = 0
+    severity_number: _Count = 0
+    severity_text: str = ""
+    body: dict[str, Any] = {}
+    attributes: tuple[_Pair, ...] = ()
+    event_name: str = ""
+    trace_id: str = ""
+    span_id: str = ""
+    flags: _Count = 0
+    dropped_attributes_count: _Count = 0
+
+
+_decode = msgspec.json.Decoder(_Record).decode
+
+
+def usual_record(text: bytes) -> PlainRecord | None:
+    """Decode a record, or return None if it is unusual or invalid."""
+    try:
+        record = _decode(text)
+        time_ns, observed_ns = int(record.time_unix_nano), int(record.observed_time_unix_nano)
+        if (time_ns | observed_ns) >> 64:
+            return None
+        return PlainRecord(
+            time_ns,
+            observed_ns,
+            record.severity_number,
+            record.severity_text,
+            _plain(record.body, 0),
+            {pair.key: _plain(pair.value, 0) for pair in record.attributes},
+            record.event_name,
+            bytes.fromhex(record.trace_id),
+            bytes.fromhex(record.span_id),
+            record.flags,
+            record.dropped_attributes_count,
+        )
+    except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
+        return None
+
+
+def _plain(any_value: dict[str, Any], depth: int) -> object:
+    if not any_value:
+        return None
+    [(kind, value)] = any_value.items()
+    match kind:
+        case "stringValue" if type(value) is str:
+            return value
+        case "intValue" if type(value) in (str, int) and -(2**63) <= (whole := int(value)) < 2**63:
+            return whole
+        case "boolValue" if type(value) is bool:
+            return value
+        case "doubleValue" if type(value) in (float, int):
+            return Double(value)
+        case "arrayValue" if depth < _DEPTH_MAX:
+            return [_plain(item, depth + 1) for item in msgspec.convert(value, _Array).values]
+        case "kvlistValue" if depth < _DEPTH_MAX:
+            pairs = msgspec.convert(value, _Map).values
+            return {pair.key: _plain(pair.value, depth + 1) for pair in pairs}
+    raise ValueError(kind)

@@ -1,0 +1,169 @@
+"""A pool of worker processes, for work that would hold Python's global interpreter lock.
+
+The processes start on demand, and exit after some minutes without work.
+"""
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+
+import structlog
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.system.platform import schedule_as_batch
+from millstream_server.runtime.system.worker_process import LENGTH
+
+_IDLE_S = 600
+# A worker that is still busy this long after its task was cancelled is killed.
+_CANCELLED_S = 0.25
+_log = structlog.get_logger()
+
+
+class _Worker:
+    def __init__(self, module: str, niceness: int) -> None:
+        """Start the process. Raises OSError."""
+        self._socket, theirs = socket.socketpair()
+        try:
+            # A separate process group does not receive the Ctrl-C that stops the broker.
+            self._process = subprocess.Popen(
+                [sys.executable, "-P", "-m", module], stdin=theirs.fileno(), process_group=0
+            )
+        except OSError:
+            self._socket.close()
+            raise
+        finally:
+            theirs.close()
+        with contextlib.suppress(OSError):
+            os.setpriority(os.PRIO_PROCESS, self._process.pid, os.nice(0) + niceness)
+            # With this policy, a worker that wakes up does not interrupt the broker.
+            schedule_as_batch(self._process.pid)
+        self._socket.setblocking(False)
+
+    async def run(self, task: bytes) -> bytes:
+        """Raises OSError if the process has exited."""
+        await asyncio.get_running_loop().sock_sendall(self._socket, LENGTH.pack(len(task)) + task)
+        [length] = LENGTH.unpack(await self._receive(LENGTH.size))
+        return await self._receive(length)
+
+    async def _receive(self, length: int) -> bytes:
+        pieces = []
+        while length:
+            piece = await asyncio.get_running_loop().sock_recv(self._socket, length)
+            if not piece:
+                raise ConnectionResetError("the process has exited")
+            pieces.append(piece)
+            length -= len(piece)
+        return b"".join(pieces)
+
+    async def close(self) -> int:
+        """End the process, and return its exit code."""
+        self._process.kill()
+        self._socket.close()
+        return await asyncio.to_thread(self._process.wait)
+
+
+class WorkerPool:
+    """Runs tasks in the order of their arrival, on at most ``count`` processes."""
+
+    def __init__(self, name: str, module: str, count: int, niceness: int) -> None:
+        """Each process runs ``module``, which calls ``worker_process.serve``."""
+        self._name = name
+        self._module = module
+        self._niceness = niceness
+        self._count = count
+        self._queue: asyncio.Queue[tuple[bytes, asyncio.Future[bytes]]] = asyncio.Queue()
+        # Each of these tasks owns one process.
+        self._serving: set[asyncio.Task[None]] = set()
+        self._unfinished = 0
+        self._is_closed = False
+
+    async def submit(self, task: bytes) -> bytes:
+        """Run a task on a worker. Raises ServiceError."""
+        if self._is_closed:
+            raise _stopping()
+        result: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self._queue.put_nowait((task, result))
+        self._unfinished += 1
+        while len(self._serving) < min(self._count, self._unfinished):
+            self._serving.add(asyncio.create_task(self._serve(), name=f"{self._name}-worker"))
+        return await result
+
+    async def close(self) -> None:
+        """End the processes. Tasks that have not finished fail."""
+        self._is_closed = True
+        serving = list(self._serving)
+        for task in serving:
+            task.cancel()
+        await asyncio.gather(*serving, return_exceptions=True)
+        while not self._queue.empty():
+            _fail(self._queue.get_nowait()[1], _stopping())
+
+    async def _serve(self) -> None:
+        worker = None
+        try:
+            while item := await self._next():
+                try:
+                    worker = await self._run_on(worker, *item)
+                finally:
+                    self._unfinished -= 1
+                    _fail(item[1], _stopping())
+                del item  # An idle worker must not keep its last task and result in memory.
+        finally:
+            self._serving.discard(asyncio.current_task())
+            if worker is not None:
+                await worker.close()
+
+    async def _next(self) -> tuple[bytes, asyncio.Future[bytes]] | None:
+        """Return the next task, or None if there was none for a long time."""
+        try:
+            async with asyncio.timeout(_IDLE_S):
+                return await self._queue.get()
+        except TimeoutError:
+            return None if self._queue.empty() else self._queue.get_nowait()
+
+    async def _run_on(
+        self, worker: _Worker | None, task: bytes, result: asyncio.Future[bytes]
+    ) -> _Worker | None:
+        """Run a task, on a new worker if there is none. Return the worker if it is still alive."""
+        if result.done():
+            return worker
+        try:
+            worker = worker or _Worker(self._module, self._niceness)
+        except OSError as error:
+            _log.error("a worker cannot start", pool=self._name, reason=str(error))
+            _fail(
+                result, ServiceError(Reason.UNAVAILABLE, f"no {self._name} worker started: {error}")
+            )
+            return None
+        running = asyncio.ensure_future(worker.run(task))
+        try:
+            await asyncio.wait((running, result), return_when=asyncio.FIRST_COMPLETED)
+            async with asyncio.timeout(_CANCELLED_S):
+                output = await running
+        except OSError:  # This includes TimeoutError.
+            exit_code = await worker.close()
+            if not result.done():
+                _log.warning("a worker exited", pool=self._name, exit_code=exit_code)
+                message = f"a {self._name} worker exited with code {exit_code}"
+                _fail(result, ServiceError(Reason.UNAVAILABLE, message))
+            return None
+        except asyncio.CancelledError:
+            running.cancel()
+            await asyncio.wait((running,))
+            await worker.close()
+            raise
+        if not result.done():
+            result.set_result(output)
+        return worker
+
+
+def _stopping() -> ServiceError:
+    return ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
+
+
+def _fail(result: asyncio.Future[bytes], error: ServiceError) -> None:
+    if not result.done():
+        result.set_exception(error)

@@ -1,0 +1,35 @@
+"""The main loop of a worker process.
+
+A worker's stdin is a socket to its broker. Each task and each result is sent as its length,
+followed by its bytes. The worker exits when the broker closes the socket or dies.
+"""
+
+import contextlib
+import socket
+import struct
+from collections.abc import Callable
+
+from millstream_server.runtime.system.memory import (
+    collect_garbage_rarely,
+    keep_big_blocks_on_the_heap,
+)
+from millstream_server.runtime.system.platform import prefer_as_oom_victim
+
+LENGTH = struct.Struct("<I")
+
+
+def serve(run_task: Callable[[bytes], bytes]) -> None:
+    """Run the broker's tasks until it closes the socket."""
+    # If memory runs out, the kernel spares the broker.
+    prefer_as_oom_victim()
+    keep_big_blocks_on_the_heap()
+    collect_garbage_rarely()
+    broker = socket.socket(fileno=0)
+    tasks = broker.makefile("rb")
+    with contextlib.suppress(ConnectionError):
+        while len(prefix := tasks.read(LENGTH.size)) == LENGTH.size:
+            [length] = LENGTH.unpack(prefix)
+            if len(task := tasks.read(length)) < length:
+                return
+            result = run_task(task)
+            broker.sendall(LENGTH.pack(len(result)) + result)
