@@ -1,6 +1,10 @@
 """A bad value in an OTLP export costs at most its own record, and temporary errors are retried."""
 
 import json
+import os
+import signal
+from contextlib import suppress
+from pathlib import Path
 
 import grpc
 import pytest
@@ -14,7 +18,7 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.log_records import line_of
+from millstream_server.logs.ingestion.otlp.log_records import line_of, plain_record
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
@@ -238,16 +242,90 @@ async def test_a_topic_that_cannot_be_found_or_created_yet_is_unavailable(
     assert await failure(broker, logs(line("1"))) == ("UNAVAILABLE", f"{reason}: not now")
 
 
+async def test_ids_of_only_zeros_are_omitted(broker):
+    await broker.lead(TOPIC)
+    outside = line("1", trace_id=bytes(16), span_id=bytes(8))
+    await export(broker, logs(outside, line("2", span_id=bytes(7) + b"\x01")))
+    lines = [json.loads(record.value) for record in await stored(broker, 2)]
+    assert lines == [{"message": "1"}, {"message": "2", "span_id": "0000000000000001"}]
+
+
+@pytest.mark.parametrize("per_second", [1, 10**3, 10**6])
+async def test_a_time_in_the_wrong_unit_is_reported_and_does_not_date_the_record(
+    broker, per_second
+):
+    await broker.lead(TOPIC)
+    wrong, observed_ms = 1_700_000_000 * per_second, 1_700_000_005_000
+    request = logs(
+        line("1", time_unix_nano=wrong, observed_time_unix_nano=observed_ms * 10**6),
+        line("2", time_unix_nano=wrong),
+        line("3", observed_time_unix_nano=wrong),
+    )
+    response = await export(broker, request)
+    assert not response.rejected_log_records
+    assert "must be in nanoseconds" in response.error_message
+    observed, *received = [record.timestamp_ms for record in await stored(broker, 3)]
+    assert observed == observed_ms < min(received)
+
+
+def conversion_workers():
+    found = []
+    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
+        with suppress(OSError):  # It has just exited.
+            if "ingestion.worker" in Path(f"/proc/{child}/cmdline").read_text():
+                found.append(int(child))
+    return found
+
+
+async def test_only_large_exports_need_a_worker_and_its_death_can_be_retried(broker):
+    await broker.lead(TOPIC)
+    others = set(conversion_workers())
+    await export(broker, logs(line("small")))
+    assert set(conversion_workers()) <= others
+    large = logs(*[line("large")] * 500)
+    await export(broker, large)
+    [worker] = set(conversion_workers()) - others
+    assert os.getpriority(os.PRIO_PROCESS, worker) == os.nice(0)
+    os.kill(worker, signal.SIGKILL)
+    assert (await failure(broker, large))[0] == "UNAVAILABLE"
+    await export(broker, large)
+    assert await messages(broker, 1_001) == ["small"] + ["large"] * 1_000
+    await broker.stop()
+    assert set(conversion_workers()) <= others
+
+
+@pytest.mark.parametrize("receiver_id", [1, 2], ids=["leader", "forwarded"])
+async def test_an_export_of_many_pieces_keeps_its_order_and_its_resources(
+    start_broker, receiver_id
+):
+    brokers = {node_id: await start_broker(node_id=node_id) for node_id in (1, 2)}
+    await brokers[1].lead(TOPIC, max_message_bytes="2000")
+    request, expected = b"", []
+    for name, count in (("shop", 6_000), ("cart", 3), ("mail", 2_000)):
+        records = [line(str(number)) for number in range(count)]
+        records[2:2] = line("x" * 3_000), line("truncated")[:-2]
+        request += logs(*records, resource=service(name))
+        expected += [
+            (name.encode(), name.encode(), {"message": str(number), "service": name})
+            for number in range(count)
+        ]
+    assert (await export(brokers[receiver_id], request)).rejected_log_records == 6
+    found = await stored(brokers[1], len(expected))
+    assert [
+        (record.key, record.headers[0].value, json.loads(record.value)) for record in found
+    ] == expected
+
+
 @given(st.binary(max_size=40))
 def test_any_body_is_decoded(body):
-    record, pruned = decode(LogRecord, memoryview(field(5, field(1, body))))
+    record, pruned = decode(LogRecord, field(5, field(1, body)))
     assert (record.body.string_value, pruned) == (body.decode(errors="backslashreplace"), False)
 
 
 @given(st.binary(max_size=40))
 def test_random_bytes_are_decoded_or_raise_value_error(data):
     try:
-        record, _ = decode(LogRecord, memoryview(data))
+        record, _ = decode(LogRecord, data)
     except ValueError:
         return
     assert LogRecord.FromString(record.SerializeToString()).ByteSize() == record.ByteSize()
@@ -260,4 +338,4 @@ def test_a_line_has_the_same_text_as_from_the_json_module(number, key, bytes_max
     value = AnyValue(double_value=number)
     record = LogRecord(body=value, attributes=[KeyValue(key=key, value=value)])
     expected = json.dumps({"message": number, "attributes": {key: number}}, ensure_ascii=False)
-    assert line_of({}, {}, bytes_max, record)[0] == expected.encode()
+    assert line_of({}, {}, bytes_max, plain_record(record)) == expected.encode()

@@ -1,4 +1,4 @@
-"""OTLP/JSON becomes the same Protobuf as with the library, and a bad record costs only itself."""
+"""OTLP/JSON becomes the same lines as Protobuf, and a bad record costs only itself."""
 
 import json
 from typing import Any
@@ -8,14 +8,24 @@ from google.protobuf import json_format
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from prometheus_client import CollectorRegistry
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp import json_export
+from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.export import LogExports
 from millstream_server.logs.ingestion.otlp.json_cursor import JsonCursor
-from millstream_server.logs.ingestion.otlp.json_export import PARSED_BYTES_MAX, JsonExport
+from millstream_server.logs.ingestion.otlp.json_export import JsonExport
+from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX, JsonMessages
+from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import Layout
-from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
+from millstream_server.logs.ingestion.otlp.log_records import line_of, plain_record
+from millstream_server.logs.ingestion.otlp.rejections import Rejections
+from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 
 GOOD = b'{"body": {"stringValue": "good"}}'
 TEXT = st.text('a"\\[]{},é😀\n', max_size=8)
@@ -58,10 +68,39 @@ def body(*records: bytes, scope: bytes = b"{}") -> bytes:
     return b'{"resourceLogs": [{"scopeLogs": [%s]}]}' % scope_logs
 
 
-def records_of(export: JsonExport) -> list[LogRecord]:
-    request = ExportLogsServiceRequest.FromString(export.take_request())
-    scopes = [scope for resource in request.resource_logs for scope in resource.scope_logs]
-    return [record for scope in scopes for record in scope.log_records]
+def contents_of(request: bytes, are_json: bool) -> list[Any]:
+    """Return the encoded resource, the encoded scope and the converted records of each scope."""
+    layout, contents = Layout(), []
+    list(layout.scan(memoryview(request)))
+    for scope in layout.scopes():
+        records = [request[layout.begins[index] : layout.ends[index]] for index in scope.records]
+        converted = convert([ScopeRecords({}, {}, 10**6, records)], are_json)
+        contents.append((bytes(scope.resource), bytes(scope.encoded), converted))
+    return contents
+
+
+def line_in(record: bytes) -> Any:
+    [(_, _, converted)] = contents_of(JsonExport(body(record)).take_request(), True)
+    [([line], _)] = converted.scopes
+    return json.loads(line)
+
+
+@pytest.fixture
+async def store(broker: Any) -> Any:
+    """A function that exports a body, and returns the number of lines and the partial success."""
+    await broker.lead("logs")
+    registry = CollectorRegistry()
+    exports = LogExports(
+        broker.app.line_store, Rejections(registry, RefusedPeers(registry)), "logs", ""
+    )
+
+    async def run(text: bytes) -> tuple[int, Any]:
+        export = JsonExport(text)
+        response = await exports.export(export.take_request(), Caller("test", "test"))
+        partial = export.response(response.SerializeToString()).partial_success
+        return broker.replica("logs").log.end_offset, partial
+
+    return run
 
 
 @settings(max_examples=20, deadline=None)
@@ -80,8 +119,31 @@ def test_json_of_the_protobuf_library_is_converted_back(
         indent=None if terse else 2,
     )
     export = JsonExport(text.encode())
-    assert ExportLogsServiceRequest.FromString(export.take_request()) == request
+    assert contents_of(export.take_request(), True) == contents_of(
+        request.SerializeToString(), False
+    )
     assert not export.response(b"").ListFields()
+
+
+def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
+    scalars = ["", "a", "7", "-1", " 1_0", "AB cd", "NaN", str(2**63), str(2**64), None, True, 0, 9]
+    scalars += [-1, 2**31, 2**63, 2**64, 10**400, -0.0, 1.0, 1e-05, 1e16, float("inf"), [], {}]
+    kinds = [field.json_name for field in AnyValue.DESCRIPTOR.fields]
+    values = [*scalars, *({kind: value} for kind in kinds for value in scalars)]
+    values.append({"stringValue": "a", "intValue": 1})
+    names = [field.json_name for field in LogRecord.DESCRIPTOR.fields]
+    records = [{name: value} for name in names for value in values]
+    for value in values:
+        pairs = [{"key": "a", "value": value}]
+        records.append({"attributes": pairs, "body": {"kvlistValue": {"values": pairs}}})
+        records.append({"body": {"arrayValue": {"values": [value]}}})
+    texts = [json.dumps(record).replace("Infinity", "1e999").encode() for record in records]
+    usual = {text: record for text in texts if (record := usual_record(text))}
+    assert len(usual) > 100
+    for text, record in usual.items():
+        messages = JsonMessages()
+        full = plain_record(LogRecord.FromString(messages.encode(LogRecord.DESCRIPTOR, text)))
+        assert (line_of({}, {}, 0, record), messages.warning) == (line_of({}, {}, 0, full), "")
 
 
 def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
@@ -93,20 +155,18 @@ def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
         "attributes": None,
         "futureField": [{"a": "]"}],
     }
-    assert records_of(JsonExport(body(json.dumps(record).encode()))) == [
-        LogRecord(
-            trace_id=b"\xab" * 16,
-            span_id=b"\xcd" * 8,
-            time_unix_nano=1_700_000_000_123_456_789,
-            body={"double_value": 1e21},
-        )
-    ]
+    assert line_in(json.dumps(record).encode()) == {
+        "time": "2023-11-14T22:13:20.123456789Z",
+        "message": 1e21,
+        "trace_id": "ab" * 16,
+        "span_id": "cd" * 8,
+    }
 
 
 @pytest.mark.parametrize(
     ("text", "converted"),
     [
-        (b"caf\xe9", b"caf\xe9"),
+        (b"caf\xe9", rb"caf\xe9"),
         (rb"half \ud83d", rb"half \ud83d"),
         (b"raw\ttab", b"raw\ttab"),
         (rb"\"}" * 1_000, b'"}' * 1_000),
@@ -114,7 +174,7 @@ def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
     ids=["latin-1", "surrogate", "control", "escapes"],
 )
 def test_unusual_strings_are_kept(text: bytes, converted: bytes) -> None:
-    assert converted in JsonExport(body(GOOD.replace(b"good", text))).take_request()
+    assert line_in(GOOD.replace(b"good", text)) == {"message": converted.decode()}
 
 
 @pytest.mark.parametrize(
@@ -133,11 +193,9 @@ def test_unusual_strings_are_kept(text: bytes, converted: bytes) -> None:
         pytest.param(GOOD.replace(b"good", b"x" * PARSED_BYTES_MAX), "the limit is", id="large"),
     ],
 )
-def test_an_invalid_record_is_rejected_alone(record: bytes, problem: str) -> None:
-    export = JsonExport(body(GOOD, record, GOOD))
-    assert len(records_of(export)) == 2
-    partial = export.response(b"").partial_success
-    assert partial.rejected_log_records == 1
+async def test_an_invalid_record_is_rejected_alone(store: Any, record: bytes, problem: str) -> None:
+    count, partial = await store(body(GOOD, record, GOOD))
+    assert (count, partial.rejected_log_records) == (2, 1)
     assert problem in partial.error_message
 
 
@@ -152,12 +210,11 @@ def test_an_invalid_record_is_rejected_alone(record: bytes, problem: str) -> Non
         (b'{"resourceLogs": [], "a": 1}', "a", "ExportLogsServiceRequest", 0),
     ],
 )
-def test_a_warning_names_the_first_unknown_field(
-    text: bytes, name: str, kind: str, stored: int
+async def test_a_warning_names_the_first_unknown_field(
+    store: Any, text: bytes, name: str, kind: str, stored: int
 ) -> None:
-    export = JsonExport(text)
-    partial = export.response(b"").partial_success
-    assert (len(records_of(export)), partial.rejected_log_records) == (stored, 0)
+    count, partial = await store(text)
+    assert (count, partial.rejected_log_records) == (stored, 0)
     assert f"'{name}' was ignored: the fields of {kind} are" in partial.error_message
 
 
@@ -167,9 +224,9 @@ def test_the_schema_urls_of_real_exporters_cause_no_warning() -> None:
     assert not JsonExport(json.dumps({"resourceLogs": [logs]}).encode()).response(b"").ListFields()
 
 
-def test_a_warning_follows_the_reason_for_a_rejected_record() -> None:
-    export = JsonExport(body(b'{"message": "a"}', b'{"traceId": "q"}'))
-    assert "hexadecimal; the unknown field" in export.response(b"").partial_success.error_message
+async def test_a_warning_follows_the_reason_for_a_rejected_record(store: Any) -> None:
+    _, partial = await store(body(b'{"message": "a"}', b'{"traceId": "q"}'))
+    assert "hexadecimal; the unknown field" in partial.error_message
 
 
 def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
@@ -222,9 +279,6 @@ def test_a_deeply_nested_value_is_replaced_and_the_rest_of_its_record_is_kept(
     opening: bytes, closing: bytes, depth: int
 ) -> None:
     value = opening * depth + b'{"intValue":1}' + closing * depth
-    export = JsonExport(body(b'{"body": %s, "severityText": "ERROR"}' % value))
-    request, layout = memoryview(export.take_request()), Layout()
-    list(layout.scan(request))
-    record, pruned = decode(LogRecord, request[layout.begins[0] : layout.ends[0]])
-    assert (record.severity_text, pruned) == ("ERROR", True)
-    assert TOO_DEEP.encode() in record.SerializeToString()
+    line = line_in(b'{"body": %s, "severityText": "ERROR"}' % value)
+    assert line["level"] == "ERROR"
+    assert TOO_DEEP in json.dumps(line["message"])

@@ -1,0 +1,139 @@
+"""``make bench NAME=otlp``: compares a broker's CPU time per OTLP line with an earlier version's.
+
+Variables:
+
+- BASELINE: the git revision to compare with. The default is release 0.3.0.
+- REPEAT: the number of runs. The median, the minimum and the maximum are printed.
+- SECONDS: the duration of each run.
+
+One sender posts the sample logs over HTTP/1.1, and waits for each response. The topic has one
+replica and the default flush mode. The CPU time includes the broker's worker processes.
+"""
+
+import json
+import os
+import signal
+import sys
+import tempfile
+import time
+from base64 import b64decode
+from contextlib import ExitStack, closing
+from http.client import HTTPConnection
+from itertools import cycle, islice, product
+from pathlib import Path
+from random import Random
+from statistics import median
+
+from google.protobuf import json_format
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+
+from millstream_server.cli.local.sample.traffic import sample_lines
+from millstream_server.local_cluster import LocalCluster
+from millstream_server.local_cluster.supervisor import ClusterStartError
+from tests.cluster.process_status import cpu_seconds
+from tests.cluster.request_cost.versions import (
+    CHECKOUT,
+    BenchmarkError,
+    broker_pids,
+    create_topic,
+    unpack,
+)
+from tools.benchmarks.report import Report
+from tools.figures import integer, progress
+
+_RELEASE = "deac5b1e"
+_CONTENT_TYPES = {"Protobuf": "application/x-protobuf", "JSON": "application/json"}
+_SIZES = (512, 5)
+_LINES = 5 * 512
+_RATIO_MAX = 0.5
+_KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "bool_value"}
+
+
+def _export(lines: list[bytes], encoding: str) -> bytes:
+    request = ExportLogsServiceRequest()
+    logs = request.resource_logs.add()
+    for key, name in {"service.name": "shop", "host.name": "shop-1"}.items():
+        logs.resource.attributes.add(key=key, value={"string_value": name})
+    records = logs.scope_logs.add().log_records
+    for line in map(json.loads, lines):
+        record = records.add(
+            time_unix_nano=time.time_ns(),
+            severity_text=line.pop("level"),
+            body={"string_value": line.pop("message")},
+            trace_id=bytes.fromhex(line.pop("trace_id", "")),
+            span_id=bytes.fromhex(line.pop("span_id", "")),
+        )
+        for key, value in line.items():
+            if key not in ("time", "service", "host") and type(value) in _KINDS:
+                record.attributes.add(key=key, value={_KINDS[type(value)]: value})
+    if encoding == "Protobuf":
+        return request.SerializeToString()
+    document = json_format.MessageToDict(request)
+    for fields in document["resourceLogs"][0]["scopeLogs"][0]["logRecords"]:
+        for name in fields.keys() & {"traceId", "spanId"}:
+            fields[name] = b64decode(fields[name]).hex()
+    return json.dumps(document, separators=(",", ":")).encode()
+
+
+def _cpu_with_workers_s(pid: int) -> float:
+    workers = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return sum(map(cpu_seconds, [pid, *map(int, workers)]))
+
+
+def _cpu_per_export_s(
+    cluster: LocalCluster, bodies: list[bytes], encoding: str, seconds: float
+) -> float:
+    [pid], count, endless = broker_pids(cluster), 0, cycle(bodies)
+    headers = {"Content-Type": _CONTENT_TYPES[encoding]}
+    with closing(HTTPConnection(cluster.bootstrap_servers, timeout=60)) as connection:
+        before_s, end_s = _cpu_with_workers_s(pid), time.monotonic() + seconds
+        while not count or time.monotonic() < end_s:
+            connection.request("POST", "/v1/logs", next(endless), headers)
+            response = connection.getresponse()
+            if (body := response.read()) not in (b"", b"{}") or response.status != 200:
+                raise BenchmarkError(f"an export failed with status {response.status}: {body!r}")
+            count += 1
+        return (_cpu_with_workers_s(pid) - before_s) / count
+
+
+def _compare(stack: ExitStack) -> None:
+    folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="millstream-bench-")))
+    versions = unpack(os.environ.get("BASELINE") or _RELEASE, folder), CHECKOUT
+    clusters = {version.name: stack.enter_context(version.cluster(1)) for version in versions}
+    for cluster in clusters.values():
+        create_topic(cluster, "otlp-logs", "fsync")
+    lines = [
+        line.value for line in islice(sample_lines(time.time_ns() // 10**6, Random(1)), _LINES)
+    ]
+    report, seconds = Report(), integer("SECONDS", 2)
+    for encoding, size in product(_CONTENT_TYPES, _SIZES):
+        title = f"{encoding}, exports of {size} lines"
+        progress(f"measuring {title}")
+        bodies = [_export(lines[at : at + size], encoding) for at in range(0, _LINES, size)]
+        runs_us: dict[str, list[float]] = {name: [] for name in clusters}
+        for cluster in clusters.values():  # This warms the broker up, and starts its worker.
+            _cpu_per_export_s(cluster, bodies, encoding, 0.2)
+        for round_number in range(integer("REPEAT", 5)):
+            for name in reversed(clusters) if round_number % 2 else clusters:
+                cpu_s = _cpu_per_export_s(clusters[name], bodies, encoding, seconds)
+                runs_us[name].append(cpu_s / size * 1e6)
+        for name, runs in runs_us.items():
+            report.add(f"{title}, CPU per line in {name}, µs", *runs)
+        theirs, ours = map(median, runs_us.values())
+        report.add(f"{title}, ratio", ours / theirs, at_most=_RATIO_MAX)
+    report.print()
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
+    try:
+        with ExitStack() as stack:
+            _compare(stack)
+    except (BenchmarkError, ClusterStartError) as error:
+        print(error, file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
