@@ -17,7 +17,7 @@ from millstream_server.kafka.partitions import fetching
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
-from millstream_server.logs.ingestion.otlp.json_export import PARSED_BYTES_MAX
+from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.language import parser
