@@ -9,6 +9,7 @@ import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.line.fields import (
+    NESTED,
     Field,
     Fields,
     Line,
@@ -18,14 +19,17 @@ from millstream_server.logs.line.fields import (
 )
 from millstream_server.logs.line.formats.json_object import Repeated
 from millstream_server.logs.line.layers import JSON, LOGFMT, MESSAGE, Layer, by_precedence
-from millstream_server.logs.line.levels import LEVEL, LEVELS, level_name, line_rank
+from millstream_server.logs.line.levels import LEVEL, LEVELS, layer_rank, level_name, line_rank
 from millstream_server.logs.line.text import visible_text
 from millstream_server.logs.line.times import SECOND_NS, parse_time_ns, zoned_time_ns
 
 _Value = str | int
+_SCALARS = (str, int)
 _PID = re.compile(r"[0-9]{1,18}")
 _REQUEST_ID = Field("request_id")
-_LINKS = (Field("trace_id"), Field("span_id"))
+# The core fields that a pair within a message may supply.
+_FROM_MESSAGE = (Field("service"), Field("trace_id"), Field("span_id"))
+_FIELD_SYNTAX = re.compile("[={]")
 _EXCEPTION_PARTS = (Field("exception.stacktrace"), Field("exception.message"))
 # Several layers have these fields, with values that differ only in precision or in spelling.
 _SHOWN_ONCE = ("time", "level")
@@ -69,10 +73,9 @@ _CORE_FIELDS: dict[Field, Callable[[_Value], str | int | None]] = {
     LEVEL: _text,
     Field(MESSAGE): _text,
     Field("logger"): _text,
-    Field("service"): _text,
     Field("host"): _text,
     Field("pid"): _pid,
-    **dict.fromkeys(_LINKS, _text),
+    **dict.fromkeys(_FROM_MESSAGE, _text),
     Field("exception"): _exception,
 }
 
@@ -89,12 +92,12 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     remaining = [_take_core_fields(layer, core, timestamp_ms) for layer in by_precedence(shown)]
     if not shown:
         remaining.append(_take_core_fields(Layer(LOGFMT, line.pairs()[0]), core, timestamp_ms))
-    elif line.pairs()[0]:
-        for field in _LINKS:
-            _fill(core, field, field.locate_in_pairs(line))
     for field in _CORE_FIELDS if line.headers else ():
         if field.name not in core:
             _fill(core, field, field.locate_in_envelope(line))
+    for field in _FROM_MESSAGE if shown and "=" in line.free_text else ():
+        if field.name not in core:
+            _fill(core, field, field.locate_in_pairs(line))
     if (level := level_name(line, LEVEL)) is not None:
         core[LEVEL.name] = _text(level)
     if (rank := line_rank(line, LEVEL)[0]) is not None:
@@ -113,16 +116,18 @@ def _shown_layers(line: Line) -> list[Layer]:
     """Return the layers that are shown as fields. The text within the last one is the message.
 
     Once a layer has stated the level, its message is shown as the program wrote it, unless that is
-    JSON with a message of its own.
+    a whole line of JSON or logfmt that agrees about the level.
     """
-    shown, has_level = [], False
-    for layer in line.layers:
-        if has_level and not (layer.format is JSON and layer.inner):
-            break
-        shown.append(layer)
-        if layer is not line.layers[-1] and not layer.format.is_wrapper:
-            has_level = layer.rank is not None or bool(LEVEL.locate_in(layer.fields))
-    return shown
+    if line.json and "level" in line.own_fields and not _FIELD_SYNTAX.search(line.free_text):
+        return [line.json]  # the usual case
+    layers, rank = line.layers, None
+    for index, layer in enumerate(layers[1:]):
+        if rank is None and not layers[index].format.is_wrapper:
+            rank = layer_rank(layers[index])
+        is_whole_line = layer.format in (JSON, LOGFMT) and layer.inner
+        if rank is not None and not (is_whole_line and layer_rank(layer) in (rank, None)):
+            return layers[: index + 1]
+    return layers
 
 
 def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | None) -> Fields:
@@ -133,12 +138,16 @@ def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | No
             del other[key]
     # A message that is an object or an array stays whole, and so do the aliases beside it.
     has_body = type(other.get(MESSAGE)) in (dict, list)
+    is_flat = not has_body and other.keys().isdisjoint(NESTED)
     for field, convert in _CORE_FIELDS.items():
         name = field.name
-        if name == MESSAGE and layer.inner is not None:
+        if (name == MESSAGE and layer.inner is not None) or (
+            is_flat and other.keys().isdisjoint(field.keys)
+        ):
             continue
         # Most lines have the field at the top level, which is the first place to look.
-        if type(value := other.get(name)) is str and (converted := convert(value)) is not None:
+        value = other.get(name)
+        if isinstance(value, _SCALARS) and (converted := convert(value)) is not None:
             if core.setdefault(name, converted) == converted or name in _SHOWN_ONCE:
                 del other[name]
             continue
@@ -158,7 +167,7 @@ def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | No
 
 def _fill(core: dict[str, Any], field: Field, found: list[Located]) -> None:
     for value, _ in found:
-        if (converted := _CORE_FIELDS[field](value)) is not None:
+        if isinstance(value, _SCALARS) and (converted := _CORE_FIELDS[field](value)) is not None:
             core.setdefault(field.name, converted)
 
 

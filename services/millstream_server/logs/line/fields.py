@@ -24,7 +24,7 @@ _HEADERS = "headers."
 _KEY = "key"
 _TOPIC = "@topic"
 _FIELDS_AND_MARKS = [(set(row.groups.values()), row.mark) for row in TEXT_FORMATS]
-_NAMES_MAX = 1000
+_PREFIX_LENGTH_MAX = 200
 
 #: The keys that lead to a value in a layer's fields. The path is empty for a value from elsewhere
 #: in the record, such as a header, and None for a value within an array.
@@ -39,7 +39,17 @@ class Line:
     Only a JSON object is parsed at once. Text is parsed when a field is needed from it.
     """
 
-    __slots__ = ("_layers", "_pairs", "headers", "is_too_deep", "json", "key", "text", "topic")
+    __slots__ = (
+        "_layers",
+        "_outermost",
+        "_pairs",
+        "headers",
+        "is_too_deep",
+        "json",
+        "key",
+        "text",
+        "topic",
+    )
 
     def __init__(
         self,
@@ -62,12 +72,22 @@ class Line:
             fields, self.is_too_deep, self._layers = None, True, []
         #: The outermost layer, if the value is a JSON object.
         self.json = None if fields is None else object_layer(fields)
+        self._outermost = self.json
+
+    @property
+    def outermost(self) -> Layer | None:
+        """The first of ``layers``, which is cheaper than all of them."""
+        if self._outermost is None and self._layers is None:
+            self._outermost = recognize(self.text)
+            if self._outermost is None:
+                self._layers = []
+        return self._outermost
 
     @property
     def layers(self) -> list[Layer]:
         """The line's layers, the outermost first."""
         if self._layers is None:
-            self._layers = layers_from(self.json or recognize(self.text))
+            self._layers = layers_from(self.outermost)
         return self._layers
 
     @property
@@ -75,18 +95,23 @@ class Line:
         """The members of a JSON object that is not a wrapper. They precede all other fields."""
         return self.json.fields if self.json and self.json.format is JSON else {}
 
+    @property
+    def free_text(self) -> str:
+        """The message of a JSON object, or the whole text of any other line."""
+        return (self.json.inner or "") if self.json else self.text
+
     def pairs(self) -> tuple[Fields, Fields]:
         """Return ``parse_pairs`` for the line's text, or for the text within its JSON."""
         if self._pairs is None:
             text: str | None = self.text
-            for layer in self.layers:
+            for layer in self.layers if "{" in self.text else ():
                 if layer.format is JSON or (layer.inner_key and layer.format is not LOGFMT):
                     text = layer.inner
-            self._pairs = parse_pairs(text) if text and "=" in text else ({}, {})
+            self._pairs = parse_pairs(text) if text else ({}, {})
         return self._pairs
 
     def messages(self) -> list[str]:
-        """Return the innermost message, followed by each text around it that is not JSON."""
+        """Return the innermost message, followed by each text around it."""
         texts = [] if self.json else [self.text]
         texts += [visible_text(layer.inner) for layer in self.layers if layer.inner is not None]
         return texts[::-1]
@@ -101,23 +126,21 @@ class Line:
         for _, value in self.headers:
             if value:
                 yield _decoded(value)
-        if _hides_values((self.json.inner or "") if self.json else self.text):
+        if _hides_values(self.free_text):
             yield from _values([layer.fields for layer in self.layers if layer is not self.json])
-            yield from _values(self.pairs()[0])
+            yield from _values(list(self.pairs()))
 
     def names(self) -> set[str]:
-        """Return the names under which a query finds the line's fields, or many of them."""
+        """Return the names under which a query finds the line's fields, except very long ones."""
         names = {name for name, _ in self.headers}
         pending = [("", layer.fields) for layer in self.layers]
         pending.append(("", self.pairs()[0]))
-        for _ in range(_NAMES_MAX):
-            if not pending:
-                break
+        while pending:
             prefix, fields = pending.pop()
             for key, value in fields.items():
                 if type(value) is not dict:
                     names.add(prefix + key)
-                else:
+                elif len(prefix + key) < _PREFIX_LENGTH_MAX:
                     pending.append(("" if prefix + key in NESTED else f"{prefix}{key}.", value))
         return names
 
@@ -130,10 +153,11 @@ class Field:
         #: The name and its aliases.
         self.names = (name, *ALIASES.get(name, ()))
         self._last_parts = [name.rpartition(".")[2] for name in self.names]
-        # An object without any of these keys lacks the field.
-        self._keys = {
+        #: An object without any of these keys lacks the field.
+        self.keys = {
             name[:end] for name in self.names for end, char in enumerate(f"{name}.") if char == "."
         }
+        self._headers = {name.removeprefix(_HEADERS) for name in self.names}
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
     @property
@@ -159,19 +183,20 @@ class Field:
     def locate_in(self, fields: Fields, *, every_alias: bool = False) -> list[Located]:
         """Return the field's values in a layer. After nulls or objects, the next alias applies."""
         roots: list[tuple[Any, tuple[str, ...]]] = []
-        if not self._keys.isdisjoint(fields):
+        if not self.keys.isdisjoint(fields):
             roots.append((fields, ()))
         for key in NESTED:
             nested = fields.get(key)
-            if nested and not (type(nested) is dict and self._keys.isdisjoint(nested)):
+            if nested and not (type(nested) is dict and self.keys.isdisjoint(nested)):
                 roots.append((nested, (key,)))
         if type(body := fields.get(MESSAGE)) is dict:  # a structured body of OTLP
             roots.append((body, (MESSAGE,)))
         found: list[Located] = []
         for name in self.names if roots else ():
             for root, path in roots:
-                found += _locate_in(root, path, name)
-            if not every_alias and _has_value(found):
+                if type(root) is not dict or name in root or "." in name:
+                    found += _locate_in(root, path, name)
+            if found and not every_alias and _has_value(found):
                 break
         return found
 
@@ -180,39 +205,45 @@ class Field:
         found: list[Located] = []
         if self.name == _KEY and line.key is not None:
             found.append((_decoded(line.key), ()))
-        for name in self.names if line.headers else ():
-            wanted = name.removeprefix(_HEADERS)
-            for header, value in line.headers:
-                if header == wanted and value is not None:
-                    found.append((_decoded(value), ()))
-            if found:
-                break
+        for header, value in line.headers:
+            if header in self._headers and value is not None:
+                found.append((_decoded(value), ()))
         return found
 
-    def locate_in_pairs(self, line: Line, *, every_reading: bool = False) -> list[Located]:
+    def locate_in_pairs(self, line: Line) -> list[Located]:
         """Return the field's values among the pairs in the line's text."""
+        if not self._may_be_named_in(line):
+            return []
         pairs, readings = line.pairs()
-        found = self.locate_in(pairs) if pairs else []
-        if readings and (every_reading or not found):
-            found += self.locate_in(readings)
-        return found
+        return self.locate_in(pairs) or self.locate_in(readings)
+
+    def _may_be_named_in(self, line: Line) -> bool:
+        """False if neither a pair nor JSON within the line's text can have the field."""
+        text = line.free_text
+        if "=" not in text and "{" not in text:
+            return False
+        return _hides_values(text) or any(map(text.__contains__, self._last_parts))
 
     def _locate(self, line: Line, *, every_reading: bool) -> list[Located]:
         if self.name == _TOPIC:
             return [(line.topic, ())]
-        if (own := line.json) and own.format is JSON:
-            found, inner = self.locate_in(own.fields), own.inner or ""
-            # Most messages cannot add a value, and need not be parsed.
-            may_name_it = ("=" in inner or "{" in inner) and (
-                _hides_values(inner) or any(name in inner for name in self._last_parts)
-            )
-            if not may_name_it and (not self._marks or _has_value(found)):
-                return found + self.locate_in_envelope(line)
-        found = []
-        for layer in by_precedence(line.layers):
-            found += self.locate_in(layer.fields)
-        found += self.locate_in_pairs(line, every_reading=every_reading)
-        return found + self.locate_in_envelope(line)
+        found = self.locate_in(own) if (own := line.own_fields) else []
+        is_named = self._may_be_named_in(line)
+        # Most texts cannot add a value, and need not be parsed.
+        if is_named or (line.json and not own) or (self._marks and not _has_value(found)):
+            for layer in by_precedence(line.layers)[bool(own) :]:
+                values = self.locate_in(layer.fields)
+                found += values
+                if values and layer.format is LOGFMT and not every_reading:
+                    is_named = False  # These are the exact values of the same pairs.
+        if is_named:
+            pairs, readings = line.pairs()
+            found += self.locate_in(pairs)
+            if readings and (every_reading or not found):
+                found += self.locate_in(readings)
+        return (
+            found + self.locate_in_envelope(line) if line.headers or line.key is not None else found
+        )
 
     def first_text(self, line: Line) -> str | None:
         """Return the field's first value other than null."""

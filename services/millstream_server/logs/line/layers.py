@@ -12,7 +12,7 @@ import msgspec
 
 from millstream_server.logs.line.formats.json_object import parse_object
 from millstream_server.logs.line.formats.level_names import RANKS
-from millstream_server.logs.line.formats.pairs import is_logfmt, parse_pairs
+from millstream_server.logs.line.formats.pairs import parse_logfmt, parse_pairs
 from millstream_server.logs.line.formats.rows import Format, TextFormat
 from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
 from millstream_server.logs.line.text import visible_text
@@ -117,9 +117,9 @@ def _json_layer(text: str) -> Layer | None:
 
 
 def _logfmt_layer(text: str) -> Layer | None:
-    if "=" not in text or not is_logfmt(text):
+    if (fields := parse_logfmt(text)) is None:
         return None
-    layer = _with_message(LOGFMT, parse_pairs(text)[0])
+    layer = _with_message(LOGFMT, fields)
     return layer if layer.inner else None
 
 

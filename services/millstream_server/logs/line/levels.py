@@ -14,6 +14,7 @@ __all__ = [
     "LEVEL",
     "LEVELS",
     "Sign",
+    "layer_rank",
     "level_name",
     "level_signs",
     "line_rank",
@@ -89,14 +90,19 @@ def level_name(line: Line, field: Field) -> str | None:
     return usual_name(text) if text[:1].isalpha() else LEVELS[rank][0].upper()
 
 
+def layer_rank(layer: Layer) -> int | None:
+    """Return the rank of the level that one layer states."""
+    return next((rank for rank, _ in _of_layer(layer) if rank is not None), None)
+
+
 def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
     """Yield the possible levels of a line, the most reliable first. A wrapper's level is late,
     because journald and Docker give the same one to everything that a program prints."""
-    if line.json and line.own_fields:  # This usually saves parsing the message.
-        yield from _of_layer(line.json)
+    if (outermost := line.outermost) and not outermost.format.is_wrapper:
+        yield from _of_layer(outermost)  # This usually saves parsing the message.
     layers = by_precedence(line.layers)
     for layer in layers:
-        if layer is not line.json and not layer.format.is_wrapper:
+        if layer is not outermost and not layer.format.is_wrapper:
             yield from _of_layer(layer)
     yield from _named(LEVEL.locate_in_pairs(line))
     for layer in layers:
@@ -108,6 +114,8 @@ def _candidates(line: Line) -> Iterator[tuple[int | None, str]]:
 def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
     yield layer.rank, ""
     fields = layer.fields
+    if type(name := fields.get(LEVEL.name)) is str:
+        yield rank_of(name), name
     found = LEVEL.locate_in(fields, every_alias=True)
     named = _named(found)
     yield from named[:1]
@@ -124,7 +132,7 @@ def _of_layer(layer: Layer) -> Iterator[tuple[int | None, str]]:
                 yield ranks.get(str(number)), named[0][1] if named else ""
     yield from named[1:]
     for row, rank in _DEFAULTS:
-        if not named and all(key in fields for key in row.keys):
+        if not named and all(map(fields.get, row.keys)):
             yield rank, ""
 
 

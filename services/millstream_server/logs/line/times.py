@@ -54,7 +54,9 @@ _ANY_MINUTE = _GROUP.sub("(?:", "|".join(_MINUTES))
 _ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
 # ctime writes the year last. In other notations, such a number is usually a process id.
 _CTIME = r"(?=(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )"
-_SECONDS = rf"([0-6]?\d)(?!\d)(?:[.,:](\d{{1,9}}))?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST)\b)?"
+_SECONDS = (
+    rf"([0-6]?\d)(?!\d)(?:[.,:](\d{{1,9}}))?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST|UTC)\b)?"
+)
 #: Matches a time for ``matched_time_ns``.
 TIME = re.compile(rf"({_ANY_MINUTE}){_SECONDS}(?: (\d{{4}})\b)?", re.ASCII)
 #: A regular expression for a time, without groups.

@@ -1,6 +1,7 @@
 """Parses a line that is a JSON object."""
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -40,6 +41,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return fields if len(fields) == len(pairs) else gathered(pairs)
 
 
+_COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
 _FAST = msgspec.json.Decoder(float_hook=Number).decode
 _encode = msgspec.json.Encoder(enc_hook=lambda number: 0).encode
 _EXACT = json.JSONDecoder(
@@ -64,13 +66,13 @@ def parse_object(text: str) -> dict[str, Any] | None:
         is_exact = _encode(fields).count(b":") == text.count(":")
     except (ValueError, RecursionError):
         is_exact = False
-    has_escapes = "\\" in text and "\\u00" in text
+    has_escapes = "\\" in text and _COLON_OR_ESCAPE.search(text)
     if not is_exact or has_escapes:
         try:
             fields = decode_json(_EXACT, text)
         except ValueError:
             return None
-        if "\\u001" in text:
+        if has_escapes:
             _remove_colours(fields)
     return fields
 

@@ -5,15 +5,18 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from millstream_server.logs.line.formats.json_object import gathered
+from millstream_server.logs.line.formats.json_object import gathered, parse_object
 from millstream_server.logs.line.text import without_colours
 
 #: A regular expression for the text between double quotes.
 QUOTED = r'(?:[^"\\]++|\\.)*+'
 # The second kind of quoted value ends in a backslash, as a Windows path may.
 _PAIR = re.compile(
-    rf"""(?<![\w.-])([\w.-]++)=(?:"({QUOTED})"|"([^"]*+)"|'([^'\n]*+)'(?!\w)|(\S*+))""", re.DOTALL
+    r"([?&])?(?<![\w.-])([\w.-]++)="
+    rf"""(?:"({QUOTED})"|"([^"]*+)"|'([^'\n]*+)'(?!\w)|(\S*+))""",
+    re.DOTALL,
 )
+_LOGFMT_PAIR = re.compile(rf'([\w.-]++)=(?:"({QUOTED})"|(\S*+))', re.DOTALL)
 _LOGFMT = re.compile(rf'(?:[\w.-]++=(?:"{QUOTED}"|[^\s"]*+)(?: ++|\Z))++', re.DOTALL)
 _ESCAPES = re.compile(r'(?:\\(?:["\\nrt]|u[0-9a-fA-F]{4}))++')
 _WELL_ESCAPED = re.compile(r'(?:[^\\]++|\\["\\nrtuUx])*+')
@@ -23,36 +26,55 @@ _PUNCTUATION = ",;.:!?\"')]}>"
 _PUNCTUATION_MAX = 8
 
 
-def is_logfmt(text: str) -> bool:
-    """True if a text consists only of pairs."""
-    return _LOGFMT.fullmatch(text) is not None
+def parse_logfmt(text: str) -> dict[str, Any] | None:
+    """Return the exact values of a text that consists only of pairs, or else None."""
+    if "=" not in text or not _LOGFMT.fullmatch(text):
+        return None
+    pairs = _LOGFMT_PAIR.findall(text)
+    return gathered([(name, bare or _unescaped(quoted)) for name, quoted, bare in pairs])
 
 
 def parse_pairs(text: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the pairs in a text as a reader understands them, and their other readings.
+    """Return the pairs in a text as a reader understands them, and less certain *readings*.
 
-    In ``user=kim, retrying`` the user is ``kim``. The comma could also belong to the value, so
-    ``kim,`` is another reading.
+    In ``user=kim, retrying`` the user is ``kim``, and ``kim,`` is a reading. So are the parameters
+    of a URL, the pairs within a quoted value, and the members of a JSON object that ends the text.
     """
-    pairs, readings = [], []
-    for name, escaped, unescaped, single, bare in _PAIR.findall(text):
+    pairs: list[tuple[str, str]] = []
+    readings = list(_final_object(text).items())
+    for in_url, name, escaped, unescaped, single, bare in (
+        _PAIR.findall(text) if "=" in text else ()
+    ):
         if bare:
-            found = list(_split(name, bare))
-            pairs += found
+            found = [(name, bare)] if bare.isalnum() else list(_split(name, bare))
+            (readings if in_url else pairs).extend(found)
             if found[0][1] != bare:
                 readings.append((name, bare))
-        elif "\\" in escaped and _WELL_ESCAPED.fullmatch(escaped):
-            value = _ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), escaped)
-            pairs.append((name, without_colours(value)))
-            readings.append((name, escaped))
-        else:
-            pairs.append((name, escaped or unescaped or single))
-            if single:
-                readings.append((name, f"'{single}'"))
-        if "=" in (quoted := escaped or single):  # as in msg="login failed user=kim"
-            inner = quoted.replace('\\"', '"')
-            readings += [(key, _trimmed("".join(values))) for key, *values in _PAIR.findall(inner)]
+            continue
+        value = _unescaped(escaped) or unescaped or single
+        pairs.append((name, value))
+        if single or "\\" in escaped:
+            readings.append((name, escaped or f"'{single}'"))
+        if "=" in value:
+            for _, inner_name, *quoted, inner in _PAIR.findall(value):
+                readings += _split(inner_name, inner) if inner else [(inner_name, "".join(quoted))]
     return gathered(pairs), gathered(readings)
+
+
+def _final_object(text: str) -> dict[str, Any]:
+    """Return the fields that zap and Monolog write after a message."""
+    start = text.find('{"')
+    try:
+        return (start >= 0 and parse_object(text[start : text.rfind("}") + 1])) or {}
+    except RecursionError:
+        return {}
+
+
+def _unescaped(value: str) -> str:
+    """A value with other backslashes than those of escapes, such as a Windows path, is literal."""
+    if "\\" not in value or not _WELL_ESCAPED.fullmatch(value):
+        return value
+    return without_colours(_ESCAPES.sub(lambda escapes: json.loads(f'"{escapes[0]}"'), value))
 
 
 def _split(name: str, value: str) -> Iterator[tuple[str, str]]:

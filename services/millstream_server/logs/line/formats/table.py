@@ -19,7 +19,8 @@ _LETTERS = {"debug": "D", "info": "I", "warning": "W", "error": "E", "critical":
 _ISO = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[-+]\d\d:?\d\d)"
 _NANOSECONDS = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}(?:Z|[-+]\d\d:\d\d)"
 _REQUEST = (
-    r'(?P<method>[A-Z]++) (?P<path>(?:[^\s?"\\]++|\\.)++)(?:\?(?P<query>\S*+))? '
+    r'(?P<method>[A-Z]++) (?P<path>(?:[^\s?"\\]++|\\.| (?!HTTP/))++)'
+    r"(?:\?(?P<query>(?:\S++| (?!HTTP/))*+))? "
     r"(?P<protocol>HTTP/[\d.]++)"
 )
 _IN_REQUEST = ("method", "path", "query", "protocol")
@@ -27,6 +28,8 @@ _UPPER = rf"(?:{'|'.join(RANKS).upper()})(?:[1-8]|[-+]\d\d?)?\b"
 _LEVEL = rf"(?i:{_UPPER})"
 # A level must not be the start of a name, such as error.log, error-page or error=3.
 _LEVEL_END = r"(?=[\s\]):|,>\[/]|\Z)"
+_PLAIN_LEVELS = "debug|info|notice|warn|warning|error|critical|fatal"
+_NO_LEVEL_PAIR = r"(?![^\n]*\blevel=[a-zA-Z])"
 _GAP = r"[ \t|:,-]{0,24}+"
 _AFTER_LEVEL = r"[ ]{0,8}+[\])>]?:?(?:[ \t]*+[|:-]{1,3}(?=\s))?[ \t]*+"
 # Farther from the time, a level must stand out from a sentence, by capitals or by brackets.
@@ -293,9 +296,11 @@ FORMATS: tuple[Format, ...] = (
     ),
     TextFormat(
         name="access",
-        title="Access logs of nginx, Apache, gunicorn and Flask",
+        title="Access logs of nginx, Apache, gunicorn, Flask and Django",
         mark="0] ",
-        pattern=r"(?:(?P<server>[\w.-]++:\d++) )?(?P<client>\S*+) \S++ (?P<user>[^\[\n]{1,128}?) "
+        pattern=r"(?:(?:(?P<server>[\w.-]++:\d++) )?(?P<client>[^\s,]*+)"
+        r"(?:, ?(?P<proxies>(?:[^\s,]++|, ?)++))? - (?P<user>[^\[\n]{1,128}?) "
+        r"|(?P<client2>\S++) (?P<ident>\S++) (?P<user2>\S++) )?"
         r"\[(?P<time>\d\d/\w{3}/\d{4}[: ]\d\d:\d\d:\d\d(?: [-+]\d{4})?)\] "
         rf'"(?P<message>{_REQUEST}|{QUOTED})" (?P<status>\d{{3}}) (?P<bytes>\d++|-)'
         rf'(?: "(?P<referer>{QUOTED})" "(?P<user_agent>{QUOTED})")?(?: "-")? ?(?P<rest>.*)',
@@ -527,10 +532,12 @@ FORMATS: tuple[Format, ...] = (
         rf"(?:(?:(?!{_LEVEL}{_LEVEL_END}|\[ ?{_LEVEL} *+\])"
         r"(?:\[?(?P<pid>\d++)\]? ++|\[(?P<thread>[^\]\n]{1,80}+)\] ++"
         r"|(?P<logger>[\w.]{1,128})(?: - |\.(?=[A-Z]++: ))))?"
-        rf"[\[(<]? ?(?!(?i:success|fine|alert|trace|verbose|critical|notice)(?<![A-Z]) [a-z])"
+        r"[\[(<]? ?(?!(?<!- )(?<!\] )\w[a-z]++ [a-z])"
         rf"(?P<level2>{_LEVEL}){_LEVEL_END}{_AFTER_LEVEL}"
         r"(?:(?P<logger2>[a-z]\w*+(?:\.[\w$]++)++)(?::| -) )?"
-        rf"|(?=[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL})|(?<=[\s|]))",
+        # A level that may be part of a sentence stays in the message.
+        rf"|{_NO_LEVEL_PAIR}(?=[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL}"
+        rf"|(?:\S++ (?=\w++:)|\d++ )?(?P<level3>(?i:{_PLAIN_LEVELS}))[ :])|(?<=[\s|]))",
         samples=(
             Sample("2026-01-31 12:00:00,123 ERROR no stock", "error", _MESSAGE),
             Sample(
@@ -556,7 +563,7 @@ FORMATS: tuple[Format, ...] = (
         name="time-and-level",
         title="Other text with a time and a level near its start",
         pattern=rf"(?=(?>(?:[^\s=\"]{{1,80}}+[ \t]{{1,24}}+){{1,6}}?\[?(?P<time>{TIME_SYNTAX}))"
-        rf"[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL})",
+        rf"{_NO_LEVEL_PAIR}[^\n\"{{]{{0,100}}?{_DISTINCT_LEVEL})",
         routine=("time",),
         samples=(Sample(f"E, [{_TIME} #7] ERROR -- : no stock", "error", {"time": _TIME}),),
     ),

@@ -12,6 +12,7 @@ from millstream_server.logs.line.fields import NESTED, Line
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.scanning.needles import Prefilter
+from tests.log_formats import SAMPLE_SECOND, SAMPLES, WRAPPERS
 
 
 def line_of(value):
@@ -62,7 +63,7 @@ VALUES = st.recursive(
 )
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=200, deadline=None, derandomize=True)
 @given(st.dictionaries(NAMES, VALUES))
 def test_a_query_for_any_displayed_core_field_finds_the_line(value):
     line = line_of(value)
@@ -71,3 +72,33 @@ def test_a_query_for_any_displayed_core_field_finds_the_line(value):
         assert query.matches(line)
         assert Prefilter(query.required()).positions_in(line.text.encode()) != []
     assert line.layers == line_of(value).layers
+
+
+@pytest.mark.parametrize("wrap", [str, *WRAPPERS.values()], ids=["bare", *WRAPPERS])
+def test_a_query_for_any_displayed_field_of_a_sample_finds_the_line(wrap):
+    for sample in SAMPLES:
+        line = line_of(wrap(sample.text))
+        shown = json.loads(interpret(line).other_json) | core_of(line)
+        if "message" in sample.fields:
+            assert shown["message"] == sample.fields["message"]
+        for name, value in shown.items():
+            quote = "'" if '"' in str(value) else '"'
+            assert parse_query(f"{name}={quote}{value}{quote}").matches(line), (name, line.text)
+
+
+def test_the_traceback_of_an_otlp_line_is_shown_once():
+    attributes = {"exception.stacktrace": "at pay\nKeyError: 7\n", "order": 7}
+    found = interpret(line_of({"exception": "at pay\nKeyError: 7", "attributes": attributes}))
+    assert json.loads(found.other_json) == {"attributes": {"order": 7}}
+
+
+def test_a_time_without_a_zone_is_shown_unless_it_repeats_the_timestamp():
+    line = line_of("2026-01-31 13:00:00 INFO paid")
+    assert interpret(line, SAMPLE_SECOND * 1000).other_json == "{}"
+    assert interpret(line, 0).other_json == '{"time":"2026-01-31 13:00:00"}'
+
+
+def test_a_message_that_names_another_level_is_shown_as_it_was_written():
+    message = '{"level":"error","msg":"no stock"}'
+    assert interpret(line_of({"level": "INFO", "message": message})).message == message
+    assert interpret(line_of({"level": "ERROR", "message": message})).message == "no stock"

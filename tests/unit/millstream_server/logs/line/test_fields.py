@@ -1,0 +1,78 @@
+"""Queries find the fields of real-life lines."""
+
+import json
+
+import pytest
+
+from millstream_server.logs.line.fields import Field, Line
+from millstream_server.logs.queries.language.parser import parse_query
+
+ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET %s HTTP/1.1" 200 1'
+
+
+def line_of(value, headers=()):
+    text = value if isinstance(value, str) else json.dumps(value)
+    return Line("logs", None, text.encode(), headers)
+
+
+@pytest.mark.parametrize(
+    ("value", "query"),
+    [
+        (
+            "\x1b[31mERROR\x1b[0m payment refused \x1b[36muser\x1b[0m=kim",
+            '"ERROR payment" user=kim',
+        ),
+        ({"level": "\x1b[31merror\x1b[39m", "message": "no stock"}, "stock level>=error"),
+        ("Jan 31 12:00:00 web cart: #033[31mERROR#033[0m no stock", "level=error"),
+        ('\ufeff{"user":"kim"}\r\n', "user=kim"),
+        ("no stock\r\n", 'message="no stock"'),
+        ({"message": "no stock\n", "cause": "tea\r\n"}, 'message="no stock" cause=tea'),
+        (r'msg=failed err="Get \"/items\": refused"', "err~refused 'Get \"/items\"'"),
+        ({"message": "login failed user=kim"}, "user=kim"),
+        ({"message": "login failed user=kim", "user": "root"}, "user=kim user=root"),
+        ('level=info msg="login failed user=kim"', "user=kim"),
+        ("sent to=kim, and more", 'to="kim,"'),
+        ("type=USER_AUTH msg=audit(1767225600.101:77): res=failed", "message~failed"),
+        (
+            "2026-01-01 00:00:01 ERROR it failed event=upload",
+            "message~^2026.*failed message=upload",
+        ),
+        ('{"msg":"cannot decode","msg":"m-17"}', "decode m-17"),
+        ('{"a":{"id":"order","id":"parcel"}}', "a.id=order a.id=parcel"),
+        (r'{"id":"order","id":"\u003a"}', "id=order"),
+        ({"level": "INFO", "message": '::1:5 - "GET /a?b=1 HTTP/1.1" 500'}, "status>=500 path=/a"),
+        ({"message": json.dumps({"msg": "Größe"})}, "größe"),
+        ({"level": 50}, "level>=50 level=error"),
+        ('2026-01-31T12:00:00Z\terror\tno stock\t{"user": "kim"}', "user=kim"),
+        (ACCESS % "/a?status=open&id=7", "status=open id=7 status=200"),
+    ],
+)
+def test_a_query_finds_what_a_reader_sees(value, query):
+    assert parse_query(query).matches(line_of(value))
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        *((form % "path=/a", "/a") for form in ("%s, b", "R{n=1,%s}", "[%s]", "(%s; b)", "to %s.")),
+        ("(path=f(x))", "f(x)"),
+        ("R(path='a b', n=1)", "a b"),
+        ("path=/a?b=1&c=2", "/a?b=1&c=2"),
+        ("path=..", ".."),
+        ("msg=exact path=/a.", "/a."),
+        (r'path="C:\new\dir"', r"C:\new\dir"),
+        (ACCESS % "/a?path=/b", "/a"),
+        (ACCESS % "/a b", "/a b"),
+    ],
+)
+def test_a_value_is_counted_once_and_without_the_punctuation_around_it(text, value):
+    assert Field("path").shown_texts(line_of(text)) == [value]
+
+
+def test_a_word_is_found_in_the_value_of_a_header():
+    line = line_of({"message": "out of memory"}, [("k8s.pod.name", b"cart-7d9f")])
+    assert parse_query("cart-7d9f NOT k8s").matches(line)
+
+
+def test_a_field_of_the_line_precedes_a_header():
+    assert Field("host").texts(line_of({"hostname": "a"}, [("host", b"b")])) == ["a", "b"]
