@@ -7,6 +7,7 @@ from millstream_server.logs.line.formats.json_object import Repeated, parse_obje
 from millstream_server.logs.line.formats.pairs import parse_pairs
 from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
 from millstream_server.logs.line.layers import (
+    BYTES_KEY,
     JSON,
     LOGFMT,
     MESSAGE,
@@ -24,7 +25,7 @@ _HEADERS = "headers."
 _KEY = "key"
 _TOPIC = "@topic"
 _FIELDS_AND_MARKS = [(set(row.groups.values()), row.mark) for row in TEXT_FORMATS]
-_PREFIX_LENGTH_MAX = 200
+_NAME_LENGTH_MAX = 200
 
 #: The keys that lead to a value in a layer's fields. The path is empty for a value from elsewhere
 #: in the record, such as a header, and None for a value within an array.
@@ -138,9 +139,11 @@ class Line:
         while pending:
             prefix, fields = pending.pop()
             for key, value in fields.items():
+                if len(prefix) + len(key) > _NAME_LENGTH_MAX:
+                    continue
                 if type(value) is not dict:
                     names.add(prefix + key)
-                elif len(prefix + key) < _PREFIX_LENGTH_MAX:
+                else:
                     pending.append(("" if prefix + key in NESTED else f"{prefix}{key}.", value))
         return names
 
@@ -153,10 +156,9 @@ class Field:
         #: The name and its aliases.
         self.names = (name, *ALIASES.get(name, ()))
         self._last_parts = [name.rpartition(".")[2] for name in self.names]
+        self._names_and_keys = [(name, _first_keys(name)) for name in self.names]
         #: An object without any of these keys lacks the field.
-        self.keys = {
-            name[:end] for name in self.names for end, char in enumerate(f"{name}.") if char == "."
-        }
+        self.keys = {key for _, keys in self._names_and_keys for key in keys}
         self._headers = {name.removeprefix(_HEADERS) for name in self.names}
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
@@ -192,9 +194,9 @@ class Field:
         if type(body := fields.get(MESSAGE)) is dict:  # a structured body of OTLP
             roots.append((body, (MESSAGE,)))
         found: list[Located] = []
-        for name in self.names if roots else ():
+        for name, keys in self._names_and_keys if roots else ():
             for root, path in roots:
-                if type(root) is not dict or name in root or "." in name:
+                if type(root) is not dict or not root.keys().isdisjoint(keys):
                     found += _locate_in(root, path, name)
             if found and not every_alias and _has_value(found):
                 break
@@ -284,9 +286,14 @@ def without_surrogates(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
 
+def _first_keys(name: str) -> list[str]:
+    """Return the keys with which the path to a name may begin."""
+    return [name[:end] for end, character in enumerate(f"{name}.") if character == "."]
+
+
 def _hides_values(text: str) -> bool:
     """True if a text may have escapes, or a message that journald wrote as an array of bytes."""
-    return "\\" in text or '"MESSAGE"' in text
+    return "\\" in text or BYTES_KEY in text
 
 
 def _values(root: Any) -> Iterator[str]:

@@ -20,6 +20,8 @@ from millstream_server.logs.line.text import visible_text
 #: Text within more layers than this is searched for words and pairs only.
 LAYERS_MAX = 8
 MESSAGE = "message"
+#: The only key whose text may be written as an array of bytes.
+BYTES_KEY = "MESSAGE"
 #: A JSON object other than a wrapper.
 JSON = Format(name="json", title="JSON", samples=())
 #: A text that consists of pairs, of which one is its message.
@@ -86,7 +88,7 @@ def object_layer(fields: dict[str, Any]) -> Layer:
     """Return the layer for the members of a JSON object."""
     for key, keys, row in _JSON_WRAPPERS:
         if key in fields and fields.keys() >= keys:
-            if type(fields[key]) is list:
+            if key == BYTES_KEY and type(fields[key]) is list:
                 fields[key] = _from_bytes(fields[key])
             if type(fields[key]) is str:
                 return Layer(row, fields, fields[key], key)

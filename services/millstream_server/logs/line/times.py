@@ -54,9 +54,7 @@ _ANY_MINUTE = _GROUP.sub("(?:", "|".join(_MINUTES))
 _ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
 # ctime writes the year last. In other notations, such a number is usually a process id.
 _CTIME = r"(?=(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )"
-_SECONDS = (
-    rf"([0-6]?\d)(?!\d)(?:[.,:](\d{{1,9}}))?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST|UTC)\b)?"
-)
+_SECONDS = rf"([0-6]?\d)(?!\d)([.,:]\d{{1,9}})?( [AP]M\b)?({_ZONE})?(?: (?:CST|CDT|BST|IST|UTC)\b)?"
 #: Matches a time for ``matched_time_ns``.
 TIME = re.compile(rf"({_ANY_MINUTE}){_SECONDS}(?: (\d{{4}})\b)?", re.ASCII)
 #: A regular expression for a time, without groups.
@@ -93,7 +91,11 @@ def matched_time_ns(found: re.Match[str], zone: tzinfo, reference_ns: int | None
     start = _minute_start(minute, half, year, own_zone or zone, day)
     if start is None:
         return None
-    return start + int(second + (fraction or "").ljust(9, "0"))
+    if not fraction:
+        return start + int(second) * SECOND_NS
+    # After a colon comes a count of milliseconds, which may lack its leading zeros.
+    digits = fraction[1:].zfill(3) if fraction[0] == ":" else fraction[1:]
+    return start + int(second + digits.ljust(9, "0"))
 
 
 def _epoch_ns(text: str) -> int | None:

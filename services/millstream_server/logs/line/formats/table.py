@@ -494,7 +494,7 @@ FORMATS: tuple[Format, ...] = (
         pattern=r'(?=Exception in thread "|Unhandled [eE]xception[.:]'
         r"|[\w.$]++(?<=Exception)(?:: |\r?\n|\Z))"
         r"(?=.*?(?P<_code>[eE]xception))",
-        codes=Codes("_code", {"error": "[eE]xception"}, "%s"),
+        codes=Codes("_code", {"error": "[eE]xception"}, r'%s(?!\\*":)'),
         samples=(
             Sample(
                 'Exception in thread "main" shop.NoStock\n\tat Cart.pay(Cart.java:3)', "error", {}

@@ -1,0 +1,153 @@
+"""``make campaign NAME=loghub``: ships the samples of github.com/logpai/loghub, and searches them.
+
+LOGHUB names a checkout. Every line must be stored, and random words must find the records that
+``grep -i`` finds. Each line's level and time are compared with the sample's structured CSV file.
+"""
+
+import csv
+import os
+import random
+import re
+import subprocess
+import sys
+import tempfile
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from millstream import SearchHit, search
+from tests.cluster.embedded_node import EmbeddedNode
+from tools.figures import integer, print_result, progress, selection
+
+
+class Columns(NamedTuple):
+    """How to read a sample's CSV file."""
+
+    time: str
+    #: For ``strptime``. None stands for seconds since 1970.
+    notation: str | None
+    has_level: bool = True
+    #: The sample is in a documented format, so it must reach ``SHARE_MIN``.
+    is_supported: bool = True
+
+
+SHARE_MIN = 0.99
+SAMPLES = {
+    "Android": Columns("Date Time", "%m-%d %H:%M:%S.%f"),
+    "Apache": Columns("Time", "%a %b %d %H:%M:%S %Y"),
+    "BGL": Columns("Time", "%Y-%m-%d-%H.%M.%S.%f"),
+    "Hadoop": Columns("Date Time", "%Y-%m-%d %H:%M:%S,%f"),
+    "HDFS": Columns("Date Time", "%y%m%d %H%M%S"),
+    "HealthApp": Columns("Time", "%Y%m%d-%H:%M:%S:%f", has_level=False),
+    "HPC": Columns("Time", None, has_level=False, is_supported=False),
+    # Its column "Level" holds the host.
+    "Linux": Columns("Month Date Time", "%b %d %H:%M:%S", has_level=False),
+    "Mac": Columns("Month Date Time", "%b %d %H:%M:%S", has_level=False),
+    "OpenSSH": Columns("Date Day Time", "%b %d %H:%M:%S", has_level=False),
+    "OpenStack": Columns("Date Time", "%Y-%m-%d %H:%M:%S.%f"),
+    "Proxifier": Columns("Time", "%m.%d %H:%M:%S", has_level=False),
+    "Spark": Columns("Date Time", "%y/%m/%d %H:%M:%S"),
+    "Thunderbird": Columns("Timestamp", None, has_level=False, is_supported=False),
+    "Windows": Columns("Date Time", "%Y-%m-%d %H:%M:%S"),
+    "Zookeeper": Columns("Date Time", "%Y-%m-%d %H:%M:%S,%f"),
+}
+_USUAL_NAMES = {
+    **{"V": "TRACE", "D": "DEBUG", "I": "INFO", "W": "WARNING", "E": "ERROR"},
+    **{"WARN": "WARNING", "SEVERE": "ERROR", "FATAL": "CRITICAL"},
+}
+
+
+def has_time(hit: SearchHit, row: dict[str, str], columns: Columns) -> bool:
+    """True if a record's timestamp is the row's time, to the millisecond."""
+    text, notation = " ".join(row[name] for name in columns.time.split()), columns.notation
+    if notation is None:
+        return hit.timestamp_ms == int(text) * 1000
+    if notation.endswith(":%f"):  # a count of milliseconds, without leading zeros
+        text = re.sub(r"\d+$", lambda count: count[0].zfill(3), text)
+    if "%y" not in notation.lower():
+        year = datetime.fromtimestamp(hit.timestamp_ms / 1000, UTC).year
+        text, notation = f"{year} {text}", f"%Y {notation}"
+    expected = datetime.strptime(text, notation).replace(tzinfo=UTC)
+    return hit.timestamp_ms == int(expected.timestamp()) * 1000 + expected.microsecond // 1000
+
+
+def grep(word: str, path: Path) -> list[int]:
+    """Return the indexes of the lines that contain a word."""
+    found = subprocess.run(["grep", "-ainF", "--", word, path], capture_output=True, check=False)
+    return [int(line.partition(b":")[0]) - 1 for line in found.stdout.splitlines()]
+
+
+def judge(name: str, path: Path, address: str, rng: random.Random) -> dict[str, Any]:
+    """Compare the topic of a sample with its files."""
+
+    def offsets(query: str) -> set[int]:
+        return {
+            hit.offset for hit in search(name, query, interpret=False, bootstrap_servers=address)
+        }
+
+    hits = sorted(search(name, bootstrap_servers=address), key=lambda hit: hit.offset)
+    text = path.read_text(encoding="utf-8")
+    stored = [line for hit in hits for line in hit.text.splitlines()]
+    if stored != text.splitlines():
+        return {"lines": len(stored), "intact": False, "passed": False}
+    hit_of_line = [hit for hit in hits for _ in hit.text.splitlines()]
+    with open(f"{path}_structured.csv", encoding="utf-8", newline="") as file:
+        pairs = list(zip(hit_of_line, csv.DictReader(file), strict=True))
+
+    # A word in the name of the service, the host or the file finds every line.
+    headers = b" ".join(value for _, value in hits[0].headers).decode().lower()
+    words = sorted(
+        word for word in set(re.findall(r"[\w./:-]{3,}", text)) if word.lower() not in headers
+    )
+    wrong_words = [
+        word
+        for word in ("error", "fail", *rng.choices(words, k=integer("WORDS", 20)))
+        if offsets(f'"{word.swapcase()}"')
+        != {hit_of_line[index].offset for index in grep(word, path)}
+    ]
+
+    columns = SAMPLES[name]
+    shares = {"time": sum(has_time(hit, row, columns) for hit, row in pairs) / len(pairs)}
+    if columns.has_level:
+        levels = [_USUAL_NAMES.get(row["Level"], row["Level"].upper()) for _, row in pairs]
+        found = {level: offsets(f"level={level}") for level in set(levels)}
+        shares["level"] = sum(
+            hit.core_fields().level == level and hit.offset in found[level]
+            for hit, level in zip(hit_of_line, levels, strict=True)
+        ) / len(pairs)
+    passed = not wrong_words and (not columns.is_supported or min(shares.values()) >= SHARE_MIN)
+    return {
+        "lines": len(stored),
+        "intact": True,
+        "wrong_words": wrong_words,
+        **shares,
+        "passed": passed,
+    }
+
+
+def main() -> int:
+    checkout, seed = Path(os.environ.get("LOGHUB", "")), integer("SEED", 1)
+    paths = {name: checkout / name / f"{name}_2k.log" for name in selection("ONLY", SAMPLES)}
+    if missing := [path for path in paths.values() if not path.is_file()]:
+        sys.exit(
+            f"LOGHUB must name a checkout of github.com/logpai/loghub: {missing[0]} is missing"
+        )
+    results = {}
+    with tempfile.TemporaryDirectory(prefix="millstream-loghub-") as folder:
+        node = EmbeddedNode(Path(folder), num_partitions=1)
+        node.start()
+        try:
+            for name, path in paths.items():
+                ship = [sys.executable, "-m", "millstream_server.cli", "ship", path, "-t", name]
+                options = ["-b", node.address, "--timezone", "UTC", "--state-dir", f"{folder}/ship"]
+                subprocess.run([*ship, *options], check=True, stdout=sys.stderr)
+                results[name] = judge(name, path, node.address, random.Random(seed))
+                progress(f"{name}: {results[name]}")
+        finally:
+            node.stop()
+    print_result({"seed": seed, "samples": results})
+    return 0 if all(result["passed"] for result in results.values()) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,67 @@
+"""The page of log formats, from the parser's table."""
+
+from collections.abc import Iterable
+
+from millstream_server.logs.line.formats.level_names import LEVELS
+from millstream_server.logs.line.formats.rows import Format, TextFormat
+from millstream_server.logs.line.formats.table import ALIASES, FORMATS, JSON_FORMATS
+from millstream_server.logs.line.layers import LAYERS_MAX
+from tools.generators.reference.markdown import NOTE, table
+
+
+def _code(texts: Iterable[str]) -> str:
+    return ", ".join(f"`{text}`" for text in dict.fromkeys(texts))
+
+
+def _formats(rows: Iterable[Format]) -> str:
+    cells = (
+        (
+            row.title,
+            _code(row.samples[0].text.splitlines()[:1]),
+            row.samples[0].level or "",
+            _code(row.groups.values()) if isinstance(row, TextFormat) else "as written",
+        )
+        for row in rows
+    )
+    return table(("format", "example", "its level", "fields"), cells)
+
+
+def page() -> str:
+    numbers = {key: levels for row in JSON_FORMATS for key, levels in row.numbers.items()}
+    levels = (
+        (
+            f"`{usual}`",
+            _code(others),
+            *(
+                ", ".join(code for code, name in codes.items() if name == usual)
+                for codes in numbers.values()
+            ),
+        )
+        for usual, *others in LEVELS
+    )
+    return f"""\
+# Log formats
+
+{NOTE}
+
+The broker recognizes these formats without configuration. [Fields](../logs/fields.md) explains how to query them.
+
+## Formats
+
+{_formats(row for row in FORMATS if not row.is_wrapper)}
+## Wrappers
+
+A wrapper or a message may hold any format. Beyond {LAYERS_MAX} nested formats, the rest is searched for words and pairs only.
+
+{_formats(row for row in FORMATS if row.is_wrapper)}
+## Other names of the core fields
+
+{table(("field", "other names"), ((f"`{name}`", _code(names)) for name, names in ALIASES.items()))}
+## Levels
+
+{table(("level", "other names", *(f"`{key}` in JSON" for key in numbers)), levels)}
+## Times
+
+A time may be in the notation of any example, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970. Among ambiguous dates,
+`01/02/2026` is in January, `01.02.2026` is in February, and `26/01/02` starts with the year. A date without a year is the most recent such date.
+"""
