@@ -145,6 +145,11 @@ def attach_line(hit: SearchHit, line: pb.LogLine) -> SearchHit:
     return hit
 
 
+def standard_level(hit: SearchHit) -> str:
+    """Return the known level as which queries treat a hit. Empty if the broker reported none."""
+    return pb.LogLine.FromString(hit._line or b"").standard_level
+
+
 def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
     """Convert the progress from its Protobuf message."""
     return SearchProgress(

@@ -26,6 +26,7 @@ _SAMPLES_MAX = 8
 # While a search follows new records, fewer lines than this say too little about a topic.
 _FOLLOWED_LINES_MIN = 20
 _NAMES_MAX = 500
+_COMPARED_MAX = 10
 _SIMILAR_MAX = 3
 _SIMILARITY_MIN = 0.7
 _LISTED_MAX = 8
@@ -164,7 +165,10 @@ def _suggestion(wanted: str, known: set[str], subject: str) -> str:
     """Return a sentence with similar names, or else with some of the known names."""
     names = {name.lower(): quoted_name(name) for name in sorted(known - {wanted})}
     wanted = wanted.lower()
-    similar = get_close_matches(wanted, names, _SIMILAR_MAX, _SIMILARITY_MIN)
+    # Comparing two names takes quadratic time, so their letters select a few of them first.
+    letters = set(wanted)
+    near = sorted(names, key=lambda name: len(letters.symmetric_difference(name)))[:_COMPARED_MAX]
+    similar = get_close_matches(wanted, near, _SIMILAR_MAX, _SIMILARITY_MIN)
     similar += [name for name in names if _is_part(wanted, name) or _is_part(name, wanted)]
     if chosen := [names[name] for name in dict.fromkeys(similar)][:_SIMILAR_MAX]:
         return f" Did you mean {' or '.join(chosen)}?"

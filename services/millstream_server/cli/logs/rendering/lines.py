@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from millstream._search.results import standard_level
 from millstream_server.cli.logs.rendering.highlights import Highlights
 from millstream_server.cli.logs.rendering.levels import level_style, short_level
 from millstream_server.cli.logs.rendering.local_time import local, zone_name
@@ -22,6 +23,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     wrapped,
 )
 from millstream_server.logs.line.fields import NESTED
+from millstream_server.logs.line.text import visible_text
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 
@@ -48,6 +50,9 @@ _DEPTH_MAX = 4
 _SAME_TIME_MS = 1000
 # Fields that every line of some senders has. Only the wide form shows them, unless they match.
 _ROUTINE = frozenset({"severity_number", "observed_time", "trace_flags", "scope_version"})
+# Fields that would fill the screen in access logs and container logs. They appear if they fit.
+_MINOR = frozenset({"user_agent", "referer", "stream", "logtag"})
+_REQUEST_LINE = re.compile(r"[A-Z]+ \S+ HTTP/[\d.]+")
 _LINE_BREAK = re.compile(r"\r?\n")
 _NOT_TEXT = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 _NEEDS_QUOTES = re.compile(r'[\s"]|^$')
@@ -121,7 +126,7 @@ class LineLayout:
         body = _Body(entry.record, entry.core, wide=self._wide, shows_service=shows_service)
         columns = [*marker, Fragment(f"{clock} ", DIM)]
         if self._level_width:
-            style = level_style(entry.core.level or "")
+            style = level_style(entry.core.level or "") or level_style(standard_level(entry.record))
             style = f"{BOLD};{style}" if style else BOLD
             is_match = entry.level in map(short_level, entry.record.matches)
             columns += _column(entry.level, self._level_width, style, is_match)
@@ -185,7 +190,10 @@ class _Body:
             if value is not None and not (is_plain and f"{name}=" in record.text)
         ]
         hidden = [(name, value) for name, value in own if name in _ROUTINE]
-        own = [(name, value) for name, value in own if name not in _ROUTINE]
+        details += [(name, value) for name, value in own if name in _MINOR]
+        own = [(name, value) for name, value in own if name not in _ROUTINE and name not in _MINOR]
+        if _REQUEST_LINE.fullmatch(core.message or ""):
+            own.sort(key=lambda field: field[0] != "status")
         in_columns = [core.level or "", short_level(core.level or ""), core.service or ""]
         envelope = [("key", record.key), *record.headers]
         known = {*in_columns, *(value for _, value in details)}
@@ -206,7 +214,9 @@ class _Body:
         #: The fields that are always shown, and those that are shown if the last row has room.
         self.fields: list[Row] = []
         self.details: list[Row] = []
-        self._add_message(record, _decoded(record.value or b"") if is_plain else core.message or "")
+        self._add_message(
+            record, visible_text(_decoded(record.value or b"")) if is_plain else core.message
+        )
         self._add_own_fields(own)
         for name, value in details:
             # The trace of an exception is the next thing that a reader searches for.
@@ -224,8 +234,8 @@ class _Body:
     def _limit(self, length: int) -> int | None:
         return None if self._wide else length
 
-    def _add_message(self, record: "SearchHit", text: str) -> None:
-        if not record.value:
+    def _add_message(self, record: "SearchHit", text: str | None) -> None:
+        if not record.value or text == "":
             self.message = [Fragment("(null)" if record.value is None else "(empty)", DIM)]
         elif _is_binary(record.value):
             limit = self._limit(_BINARY_LENGTH_MAX)
@@ -234,7 +244,7 @@ class _Body:
                 *self.highlights.fragments(_decoded(record.value), PLAIN, limit, is_message=True),
             ]
         else:
-            first, *rest = _lines(text)
+            first, *rest = _lines(text or "")
             limit = self._limit(_MESSAGE_LENGTH_MAX)
             self.message = self.highlights.fragments(first, PLAIN, limit, is_message=True)
             self._add_block(rest)

@@ -96,7 +96,7 @@ def test_tracebacks_and_messages_are_shown_on_real_lines():
         (b"caf\xe9 au lait", r"caf\xe9 au lait"),
         (b"\x00\xff\x01", r"(binary, 3 bytes) \x00\xff\x01"),
         (b'{"message": "cut', '{"message": "cut'),
-        ("\x1b[31mred\u202e\x9b".encode(), r"\x1b[31mred\u202e\u009b"),
+        ("\x1b[31mred\u202e\x9b".encode(), r"red\u202e\u009b"),
     ],
 )
 def test_a_value_that_is_not_json_is_shown_as_text(value, text):
@@ -202,3 +202,18 @@ def test_the_caret_of_a_syntax_error_is_under_the_position(query):
     assert problem == "query: not closed"
     assert width_of(shown_query) < 40
     assert width_of(shown_query.partition("(")[0]) == caret.index("^")
+
+
+def test_an_access_line_takes_one_row_unless_its_user_agent_is_wanted():
+    agent = b"Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/120.0"
+    line = b'10.0.0.1 - - [31/Jan/2026:12:00:00 +0100] "GET / HTTP/1.1" 502 7 "-" "%s"' % agent
+    assert shown(hit(line))[1:] == [
+        "12:00:00.000 ERROR logs GET / HTTP/1.1  status=502 client=10.0.0.1 bytes=7"
+    ]
+    assert marked(hit(line, "Chrome")) == ["Chrome"]
+    assert "Chrome" in "".join(shown(hit(line), wide=True))
+
+
+def test_a_custom_level_has_the_color_of_its_severity_number():
+    _, row = LineLayout(wide=False).rows([hit({"level": "SECURITY", "severity_number": 19})], 120)
+    assert "\x1b[1;31mSECURITY" in painted(row, True)

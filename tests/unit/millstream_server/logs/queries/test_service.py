@@ -523,7 +523,7 @@ async def test_hits_from_an_old_leader_get_the_same_fields_as_other_hits(node, t
     assert bare == interpreted
     counted = [response async for response in call(node, count={"fields": ["level"]})]
     counts = {group.values[0]: group.count for response in counted for group in response.counts}
-    assert counts == Counter(hit.line.level for hit in interpreted)
+    assert counts == Counter(hit.line.standard_level or hit.line.level for hit in interpreted)
 
 
 async def test_a_search_can_be_limited_to_some_offsets_of_one_partition(node):
