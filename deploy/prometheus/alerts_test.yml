@@ -217,6 +217,17 @@ tests:
       - {eval_time: 15m, expr: *firing, exp_samples: []}
       - {eval_time: 19m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamOtlpLogsRejected"}', value: 1}]}
 
+  - name: MillstreamSyslogDropped, for one message
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_syslog_dropped_messages_total{cluster="a",instance="one",cause="kernel"}', values: "0x2 1x30"}
+    promql_expr_test:
+      - {eval_time: 2m, expr: *firing, exp_samples: []}
+      - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamSyslogDropped"}', value: 1}]}
+      - {eval_time: 15m, expr: *firing, exp_samples: []}
+
   - name: MillstreamJwksUnavailable, but not for a short outage
     interval: 1m
     input_series:

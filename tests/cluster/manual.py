@@ -121,7 +121,7 @@ class Terminal:
         """Start a long-running command. Its output must begin as the manual shows."""
         command = example.code.strip().removesuffix("&")
         if command.startswith("millstream up"):
-            command = f"{command} --port {self._port}"
+            command = f"{self._with_syslog_port(command)} --port {self._port}"
         output = self._folder / f"background-{len(self._background)}"
         with output.open("w") as file:
             process = subprocess.Popen(
@@ -169,8 +169,11 @@ class Terminal:
         if expected is not None:
             assert comparable(printed) == comparable(expected), f"{example}\n{printed}"
 
+    def _with_syslog_port(self, text: str) -> str:
+        return re.sub(r"(--syslog-port|-P) 5514", rf"\1 {self._port + 2}", text)
+
     def _here(self, text: str) -> str:
-        text = text.replace(ADDRESS, f"127.0.0.1:{self._port}")
+        text = self._with_syslog_port(text).replace(ADDRESS, f"127.0.0.1:{self._port}")
         text = text.replace("127.0.0.1:9093", f"127.0.0.1:{self._kafka_port}")
         return text.replace("localhost:9092", f"localhost:{self._port}")
 

@@ -33,7 +33,7 @@ RUN_ELSEWHERE = {
     "docs/programs/kafka-frameworks.md": "make campaign NAME=ecosystem",
 }
 # The programs that pip does not install.
-PROGRAMS = re.compile(r"\b(curl|ghz|grpcurl|jq|kcat|perl) ")
+PROGRAMS = re.compile(r"\b(curl|ghz|grpcurl|jq|kcat|logger|perl) ")
 UP = Example("", "", "console", "millstream up\n", "Millstream is up at 127.0.0.1:9092,…\n")
 
 
@@ -44,7 +44,7 @@ def is_run(example: Example) -> bool:
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    with ports_in_a_row(2) as first:  # one for gRPC and one for Kafka
+    with ports_in_a_row(3) as first:  # for gRPC, Kafka and syslog
         yield first
 
 

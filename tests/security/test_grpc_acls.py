@@ -37,6 +37,7 @@ CASES = {
     "DeleteRecords": ({"deletions": [{"topic": "a", "before_offset": 0}]}, [("DELETE", A)]),
     "DescribeLogDirs": ({}, SEE_CLUSTER),
     "Search": ({"topics": ["a"], "query": "("}, [("READ", A)]),
+    "WriteLines": ({"topic": "a"}, [("WRITE", A)]),
     "Export": (LOGS, [("WRITE", A)]),
     "Session": ({"join": {**GROUP, "topics": ["a"], "assignor": "?"}}, [("READ", G), ("READ", A)]),
     "FetchOffsets": ({**GROUP, **PARTITIONS}, [("DESCRIBE", G), ("DESCRIBE", A)]),

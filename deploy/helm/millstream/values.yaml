@@ -56,6 +56,21 @@ kafka:
   # Open port 9093 of brokers and coordinators for Kafka clients.
   enabled: false
 
+# Receive syslog on the brokers, through the Service NAME-syslog.
+syslog:
+  enabled: false
+  # Open port 514 for UDP and TCP.
+  plaintext: true
+  # Open port 6514 for TLS, with the certificates and the clientAuth under `tls`.
+  tls: false
+  # The user that all senders write as. Required with tls or auth.
+  user: ""
+  # ClusterIP, or LoadBalancer for senders outside Kubernetes.
+  type: ClusterIP
+  # The networks that may send to the load balancer, such as 10.0.0.0/8.
+  sourceRanges: []
+  annotations: {}
+
 console:
   # Serve the web console on the gRPC port of the brokers.
   enabled: false

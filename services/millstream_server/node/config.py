@@ -16,6 +16,7 @@ from millstream_server.logs.ingestion.templates import check_key_template, check
 from millstream_server.node.listener_checks import check_listeners
 from millstream_server.node.listener_syntax import parse_entries, split_override_key
 from millstream_server.node.listeners import Listener, listeners_of
+from millstream_server.node.syslog_checks import check_syslog, check_syslog_address
 from millstream_server.runtime.network.addresses import (
     is_loopback,
     join_address,
@@ -24,6 +25,7 @@ from millstream_server.runtime.network.addresses import (
 from millstream_server.runtime.network.tls_principals import DEFAULT_RULES, check_rules
 from millstream_server.runtime.rpc.listener_policy import AuthenticationMode
 from millstream_server.runtime.text.log_topics import check_patterns
+from millstream_server.runtime.text.time_zones import zone_named
 from millstream_server.runtime.web.cors import checked_origin
 from millstream_server.security.config import AuthorizationMode
 
@@ -544,6 +546,53 @@ class NodeConfig(BaseModel):
         "Record key for OpenTelemetry logs. {NAME} is replaced by that resource attribute. "
         "Records with the same key stay in order. Empty: no key.",
     )
+    syslog_listener: str = _key(
+        "syslog.listener",
+        "",
+        "host:port at which a broker receives syslog over both UDP and TCP. Empty: disabled.",
+    )
+    syslog_tls_listener: str = _key(
+        "syslog.tls.listener",
+        "",
+        "host:port at which a broker receives syslog over TLS. Empty: disabled.",
+    )
+    syslog_tls_certificate_file: str = _key(
+        "syslog.tls.certificate.file",
+        "",
+        "PEM file with the certificate chain of syslog.tls.listener. Empty: the node's own.",
+    )
+    syslog_tls_key_file: str = _key(
+        "syslog.tls.key.file", "", "PEM file with the key of syslog.tls.certificate.file."
+    )
+    syslog_tls_ca_file: str = _key(
+        "syslog.tls.ca.file",
+        "",
+        "PEM file with CAs. Every sender on syslog.tls.listener needs a certificate from one of "
+        "them. Empty: tls.ca.file and tls.client.auth apply, if the node uses TLS.",
+    )
+    syslog_topic: str = _key("syslog.topic", "syslog", "Topic for syslog messages.")
+    syslog_user: str = _key(
+        "syslog.user",
+        "",
+        "The user whose ACLs and quotas apply to all syslog senders. It needs no password. A node "
+        "with TLS or authentication opens a syslog port only if this is set.",
+    )
+    syslog_timezone: str = _key(
+        "syslog.timezone",
+        "",
+        "The zone of syslog times that have none (RFC 3164), such as Europe/Berlin. Empty: these "
+        "messages get the time of their arrival.",
+    )
+    syslog_max_connections: int = _key(
+        "syslog.max.connections", 2_000, "Maximum number of connections to each syslog port.", ge=1
+    )
+    syslog_buffer_bytes: int = _key(
+        "syslog.buffer.bytes",
+        32 * 1024 * 1024,
+        "Memory for the UDP syslog messages that are not stored yet. One sender may use half of "
+        "it. Further messages are dropped.",
+        ge=256 * 1024,
+    )
     log_format: Literal["auto", "json", "console"] = _key(
         "log.format",
         "auto",
@@ -600,6 +649,13 @@ class NodeConfig(BaseModel):
             split_address(value)
         return value
 
+    @field_validator("syslog_timezone")
+    @classmethod
+    def _check_zone(cls, value: str) -> str:
+        if value:
+            zone_named(value)
+        return value
+
     @field_validator("super_users", mode="before")
     @classmethod
     def _split_principals(cls, value: object) -> object:
@@ -618,6 +674,9 @@ class NodeConfig(BaseModel):
         return value
 
     _check_log_topics = field_validator("log_topics")(check_patterns)
+    _check_syslog_address = field_validator("syslog_listener", "syslog_tls_listener")(
+        check_syslog_address
+    )
     _check_mapping_rules = field_validator("tls_principal_mapping_rules")(check_rules)
     _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
@@ -635,6 +694,8 @@ class NodeConfig(BaseModel):
             )
         self._check_plaintext()
         self._check_security()
+        if self.receives_syslog:
+            check_syslog(self.model_dump(by_alias=True), self.all_listeners)
         if self.broker_heartbeat_interval_ms * 2 > self.broker_session_timeout_ms:
             raise ValueError(
                 "broker.heartbeat.interval.ms must be at most half of broker.session.timeout.ms, "
@@ -741,6 +802,12 @@ class NodeConfig(BaseModel):
     def serves_console(self) -> bool:
         """True if the node serves the web console."""
         return self.console_enable and "broker" in self.process_roles
+
+    @property
+    def receives_syslog(self) -> bool:
+        """True if the node opens a syslog port."""
+        has_port = bool(self.syslog_listener or self.syslog_tls_listener)
+        return has_port and "broker" in self.process_roles
 
     def kafka_address(self, bound_port: int) -> tuple[str, int]:
         """Host and port that clients of the first Kafka port connect to, given its bound port."""

@@ -465,6 +465,7 @@ class Node:
         if (broker := self._broker) is not None:
             topic, key = self._config.otlp_logs_topic, self._config.otlp_logs_key
             ports.otlp.accept_logs(server.table, broker.line_store, broker.counters, topic, key)
+            ports.lines.accept(server.table, broker.line_store, broker.counters)
         self._services = list(server.table.services)
         if self._config.admin_listener:
             host, port = split_address(self._config.admin_listener)
@@ -490,6 +491,8 @@ class Node:
             await self._coordinator.start()
         disconnect_when_fenced(self._view, identity, ports.disconnect_kafka_clients)
         ports.start_kafka(kafka_routes, self._guard)
+        if self._broker is not None:
+            ports.start_syslog(self._broker.line_store, self._guard)
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)
@@ -514,6 +517,8 @@ class Node:
             if self._broker is not None:
                 await self._broker.wait_until_safe_to_stop(self._config.shutdown_timeout_ms // 2)
             await self._server.set_serving(*self._services, serving=False)
+        if self._ports is not None and self._ports.syslog is not None:
+            await self._ports.syslog.stop(self._config.shutdown_timeout_ms / 4 / 1000)
         # In this order, because the coordinator writes to brokers, and brokers report to the
         # quorum.
         if self._coordinator is not None:
@@ -537,6 +542,7 @@ class Node:
             await self._metadata.stop()
         if self._ports is not None and self._ports.grpc is not None:
             await self._ports.grpc.stop(_GRACE_S)
+            self._ports.lines.close()
 
 
 __all__ = ["DataFolderError", "Node", "NodeStartError"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING
 
 import structlog
@@ -11,6 +11,7 @@ from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import NamedListener
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
+from millstream_server.logs.ingestion.text.receiver import TextReceiver
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listeners import Listener, Port
@@ -24,6 +25,7 @@ from millstream_server.runtime.network.tls_renewal import (
 from millstream_server.runtime.rpc.callers import Callers, NodeProofs
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+from millstream_server.runtime.text.time_zones import zone_named
 from millstream_server.runtime.transport.listener import TlsContext
 from millstream_server.runtime.transport.time_budget import TimeBudget
 from millstream_server.runtime.web.console import Console
@@ -32,9 +34,12 @@ from millstream_server.runtime.web.front import WebFront
 if TYPE_CHECKING:
     from millstream_server.kafka.port.exchange import DirectRoute
     from millstream_server.kafka.port.server import KafkaServer
+    from millstream_server.logs.ingestion.syslog.receiver import SyslogReceiver
+    from millstream_server.logs.ingestion.writer import LineStore
     from millstream_server.security.serving.guard import Guard
 
 _log = structlog.get_logger()
+_SYSLOG_TLS = "syslog.tls.listener"
 
 
 class BindError(Exception):
@@ -60,6 +65,12 @@ class Certificates:
                 self._by_name[listener.name] = self.of_node
             else:
                 self._by_name[listener.name] = RenewedListenerTls(files, listener.name, host=host)
+        #: The source of the TLS contexts of ``syslog.tls.listener``, if the node opens it.
+        self.syslog_context: TlsContext | None = None
+        if config.receives_syslog and config.syslog_tls_listener:
+            # The node does not know by which name senders reach this port.
+            tls = RenewedListenerTls(settings.syslog_tls_files(config), _SYSLOG_TLS, host="")
+            self._by_name[_SYSLOG_TLS], self.syslog_context = tls, tls.server_context
         if self._by_name:
             report_expiry(metrics, list(self._by_name.values()))
 
@@ -79,7 +90,7 @@ class Certificates:
 
 
 class Ports:
-    """The gRPC ports and the Kafka ports of a node. Call ``bind`` first."""
+    """The gRPC, Kafka and syslog ports of a node. Call ``bind`` first."""
 
     def __init__(
         self,
@@ -94,9 +105,11 @@ class Ports:
         self._budget = budget
         self._refused = RefusedPeers(metrics)
         self.otlp = OtlpReceiver(metrics, self._refused)
+        self.lines = TextReceiver(metrics)
         #: Serves the gRPC ports of all listeners; None until the first of them is bound.
         self.grpc: GrpcServer | None = None
         self.kafka: list[KafkaServer] = []
+        self.syslog: SyslogReceiver | None = None
         #: The advertised addresses of the first listener, which has no name here, and the others.
         self.first = NamedListener("")
         self.named: list[NamedListener] = []
@@ -134,6 +147,9 @@ class Ports:
                 grpc = self._bind_grpc(listener, server, mapping)
                 kafka = self._bind_kafka(listener)
                 self.named.append(NamedListener(listener.name, *grpc, *kafka))
+        if self._config.receives_syslog:
+            self._bind_syslog()
+        self.lines.register(server.table)
         self.otlp.register(server.table)
         server.on_failed = self.otlp.note_failure
         if self.kafka:
@@ -154,6 +170,19 @@ class Ports:
         """Accept connections on the Kafka ports."""
         for server in self.kafka:
             server.start(routes, guard)
+
+    def start_syslog(self, store: LineStore, guard: Guard) -> None:
+        """Receive messages on the syslog ports, if there are any."""
+        if self.syslog is None:
+            return
+        from millstream_server.logs.ingestion.syslog.intake import Intake
+        from millstream_server.logs.ingestion.syslog.reports import Reports
+
+        config, reports = self._config, Reports(self._metrics)
+        zone = zone_named(config.syslog_timezone) if config.syslog_timezone else None
+        self.syslog.start(
+            Intake(store, guard, reports, config.syslog_topic, config.syslog_user, zone)
+        )
 
     def disconnect_kafka_clients(self, reason: str) -> None:
         """Close the connections of all Kafka ports, and abandon their requests."""
@@ -181,7 +210,7 @@ class Ports:
         return WebFront(
             config.cors_allowed_origins,
             self._refused.note_connection,
-            routes=self.otlp.routes,
+            routes=[self.lines.route, *self.otlp.routes],
             console=console,
         )
 
@@ -208,16 +237,36 @@ class Ports:
         self.kafka.append(server)
         return _advertised(listener.kafka, server.port)
 
+    def _bind_syslog(self) -> None:
+        from millstream_server.logs.ingestion.syslog.receiver import SyslogReceiver
+        from millstream_server.logs.ingestion.syslog.tcp import TcpPort
+        from millstream_server.logs.ingestion.syslog.udp import UdpPort
+
+        self.syslog = SyslogReceiver()
+        config, budget, add = self._config, self._budget, self.syslog.ports.append
+        limit, on_refused = config.syslog_max_connections, self._refused.note_connection
+        if address := config.syslog_listener:
+            with _binding_address(address, "syslog.listener"):
+                add(TcpPort(address, limit, budget, None, on_refused))
+                add(UdpPort(address, config.syslog_buffer_bytes, budget))
+        if address := config.syslog_tls_listener:
+            with _binding_address(address, _SYSLOG_TLS):
+                add(TcpPort(address, limit, budget, self._certificates.syslog_context, on_refused))
+
+
+def _binding(port: Port) -> AbstractContextManager[None]:
+    return _binding_address(str(port.bound), "port" if port.key == "listeners" else port.key)
+
 
 @contextmanager
-def _binding(port: Port) -> Iterator[None]:
+def _binding_address(address: str, choice: str) -> Iterator[None]:
     try:
         yield
-    except RuntimeError:
-        choice = "port" if port.key == "listeners" else port.key
-        raise BindError(
-            f"cannot listen on {port.bound}: another program is using it; choose another {choice}"
-        ) from None
+    except RuntimeError as error:
+        problem = "another program is using it"
+        if isinstance(error.__cause__, PermissionError):
+            problem = "a port below 1024 needs the capability CAP_NET_BIND_SERVICE"
+        raise BindError(f"cannot listen on {address}: {problem}; choose another {choice}") from None
 
 
 def _advertised(port: Port, bound_port: int) -> tuple[str, int]:

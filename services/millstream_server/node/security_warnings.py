@@ -89,6 +89,9 @@ def _unused_tls_settings(
 def _unused_settings(config: NodeConfig) -> Iterator[tuple[str, str]]:
     if config.console_origins and not config.console_enable:
         yield "console.origins", "console.enable is false"
+    has_syslog_files = config.syslog_tls_certificate_file or config.syslog_tls_ca_file
+    if has_syslog_files and not config.syslog_tls_listener:
+        yield "syslog.tls.*", "syslog.tls.listener is not set"
     if not config.authenticates:
         if config.admin_token_file:
             yield "admin.token.file", "authentication.mode is off"

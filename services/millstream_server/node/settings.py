@@ -82,6 +82,17 @@ def listener_tls_files(listener: Listener) -> TlsFiles | None:
     )
 
 
+def syslog_tls_files(config: NodeConfig) -> TlsFiles:
+    """Paths of the TLS files of ``syslog.tls.listener``, by default those of the first listener."""
+    node = listener_tls_files(config.all_listeners[0]) or TlsFiles("", "", "", True)
+    return TlsFiles(
+        config.syslog_tls_certificate_file or node.certificate,
+        config.syslog_tls_key_file or node.key,
+        config.syslog_tls_ca_file or node.ca,
+        node.client_certificate_optional and not config.syslog_tls_ca_file,
+    )
+
+
 def security_config(
     config: NodeConfig, admin_token_hash: bytes, decoy_key: bytes
 ) -> SecurityConfig:
@@ -166,6 +177,9 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
 def log_topics(config: NodeConfig) -> LogTopics:
     """The log topics, including those that the node's own receivers write to."""
     patterns = [*config.log_topics, *patterns_of(config.otlp_logs_topic)]
+    # This includes nodes without a syslog port, because the controller creates the topic.
+    if config.receives_syslog or "syslog_topic" in config.model_fields_set:
+        patterns.append(config.syslog_topic)
     return LogTopics(tuple(dict.fromkeys(patterns)), config.auto_create_log_topics_enable)
 
 

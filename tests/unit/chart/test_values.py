@@ -42,6 +42,10 @@ def templates(values):
         (f"{USER}=ann", "no effect without auth.enabled"),
         (f"{USER}=Hunter2!", "not the password itself"),
         ("tls.enable=true", "enable"),
+        ("syslog.enabled=true,tls.enabled=true", "Set syslog.user"),
+        ("syslog.enabled=true,syslog.tls=true", "syslog.tls needs"),
+        ("syslog.enabled=true,syslog.type=LoadBalancer", "syslog.sourceRanges"),
+        ("syslog.user=syslog", "without syslog.enabled"),
         ("shape=separate,coordinator.storage.size=1Gi", "storage"),
         ("shape=separate,metadata.replicas=2", "replicas"),
         ("settings.log.retention.ms=1", r"--set 'settings.log\.retention\.ms=VALUE'"),
@@ -331,3 +335,20 @@ def test_the_chart_has_every_dashboard():
     }
     files = (DEPLOY / "grafana").glob("*.json")
     assert found == {path.name: json.loads(path.read_text()) for path in files}
+
+
+def test_the_syslog_service_reaches_ports_that_only_brokers_open():
+    values = "shape=separate,tls.enabled=true,syslog.enabled=true,syslog.tls=true,syslog.user=a"
+    objects = render_chart("--set", f"{values},networkPolicy.enabled=true")
+    service = of_kind(objects, "Service")["millstream-syslog"]["spec"]
+    targets = {(port["targetPort"], port["protocol"]) for port in service["ports"]}
+    assert len(targets) == 3
+    allowed = of_kind(objects, "NetworkPolicy")["millstream"]["spec"]["ingress"][0]["ports"]
+    assert targets <= {(port["port"], port.get("protocol")) for port in allowed}
+    for name, workload in of_kind(objects, "StatefulSet").items():
+        [container] = workload["spec"]["template"]["spec"]["containers"]
+        opened = {(port["name"], port.get("protocol")) for port in container["ports"]}
+        listens = {"name": "MILLSTREAM_SYSLOG__LISTENER", "value": "0.0.0.0:5514"} in container[
+            "env"
+        ]
+        assert (targets <= opened) == listens == (name == "millstream-broker")

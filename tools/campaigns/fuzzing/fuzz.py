@@ -1,6 +1,6 @@
 """``make campaign NAME=fuzz``: checks that every parser that runs before authentication, the
-client's transport, the Kafka request parsers, the batch codecs and the query parser either parse or
-reject any input.
+client's transport, the Kafka request parsers, the batch codecs, the query parser and the parsers of
+log lines either parse or reject any input.
 
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
 time for all checks, and each gets at least a second. INPUT names the file of a failing input,
@@ -19,7 +19,7 @@ import time
 from pathlib import Path
 
 from tests.repository import ROOT
-from tools.campaigns.fuzzing.fuzz_seeds import SEEDS
+from tools.campaigns.fuzzing.fuzz_seeds import FURTHER_SEEDS, SEEDS
 from tools.campaigns.fuzzing.fuzzed import CHECKS
 from tools.figures import integer, print_result, progress
 
@@ -37,7 +37,8 @@ def fuzz(name: str, folder: Path, seconds: int) -> tuple[int, str | None]:
     any."""
     inputs = folder / name
     inputs.mkdir()
-    (inputs / "seed").write_bytes(SEEDS[name])
+    for number, seed in enumerate([SEEDS[name], *FURTHER_SEEDS.get(name, ())]):
+        (inputs / f"seed-{number}").write_bytes(seed)
     done = subprocess.run(
         [
             *(sys.executable, "-m", "tools.campaigns.fuzzing.fuzzer", name, str(inputs)),

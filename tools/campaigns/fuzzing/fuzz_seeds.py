@@ -1,4 +1,4 @@
-"""The seed corpus of ``make campaign NAME=fuzz``: one valid input for each check."""
+"""The seed corpus of ``make campaign NAME=fuzz``: valid inputs for each check."""
 
 import gzip
 
@@ -23,7 +23,13 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
-from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
+from tools.campaigns.fuzzing import (
+    fuzzed_jwt,
+    fuzzed_kafka,
+    fuzzed_logins,
+    fuzzed_logs,
+    fuzzed_ports,
+)
 
 _Fields = list[tuple[str, str]]
 _SETTINGS = settings_frame({INITIAL_WINDOW_SIZE: 100, MAX_FRAME_SIZE: 20_000})
@@ -123,4 +129,10 @@ SEEDS = {
     "http1_unauthenticated": fuzzed_ports.good_http1(),
     "encodings": fuzzed_ports.good_encodings(),
     "admin_port": b"GET /metrics?a HTTP/1.1\r\nHost: a\r\nAccept-Encoding: br, gzip;q=0.5\r\n\r\n",
+    "syslog": fuzzed_logs.SYSLOG_SEED,
+    "upload": fuzzed_logs.UPLOAD_SEED,
+    "entries": fuzzed_logs.ENTRIES_SEED,
+    "formats": fuzzed_logs.FORMAT_SEEDS[0],
 }
+# Regular expressions give the fuzzer no coverage, so it cannot find the log formats by itself.
+FURTHER_SEEDS = dict.fromkeys(("entries", "formats"), fuzzed_logs.FORMAT_SEEDS)

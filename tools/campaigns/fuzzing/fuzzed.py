@@ -42,7 +42,14 @@ from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.runtime.transport.server_call import Priority
 from millstream_server.runtime.transport.server_connection import ServerConnection
 from millstream_server.runtime.transport.time_budget import TimeBudget
-from tools.campaigns.fuzzing import fuzzed_jwt, fuzzed_kafka, fuzzed_logins, fuzzed_ports
+from tests.log_formats import check_line
+from tools.campaigns.fuzzing import (
+    fuzzed_jwt,
+    fuzzed_kafka,
+    fuzzed_logins,
+    fuzzed_logs,
+    fuzzed_ports,
+)
 from tools.campaigns.fuzzing.wire import Wire, run
 
 # The limits are small, so that inputs of a few kilobytes reach them.
@@ -214,4 +221,8 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "http1_unauthenticated": fuzzed_ports.check_grpc_port,
     "encodings": fuzzed_ports.check_encodings,
     "admin_port": fuzzed_ports.check_admin_port,
+    "syslog": fuzzed_logs.check_syslog,
+    "upload": fuzzed_logs.check_upload,
+    "entries": fuzzed_logs.check_entries,
+    "formats": check_line,
 }

@@ -8,7 +8,7 @@ sessions. The peak is measured again afterwards, and throughput is compared with
 measurements.
 
 librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
-200 lines per second each.
+200 lines per second each. Syslog has no responses, so its light client uses plain HTTP.
 
 Two more workloads measure the memory of a single node. ``rejections`` sends REQUESTS rejected
 requests of each kind to each port. ``large-exports`` sends 100 OTLP exports of 30 MB at once. In
@@ -38,6 +38,7 @@ from tools.figures import integer, print_result, progress
 _FACTOR = 10
 _LIGHT_RATE = 10
 _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE = 100, 200
+_STORED, _DROPPED = "stored_messages_total", "dropped_messages_total"
 _NEVER = (
     "fenced",
     "leader_changes",
@@ -45,6 +46,7 @@ _NEVER = (
     "rebalances",
     "errors_logged",
     "lost",
+    "dropped_silently",
     "duplicated",
     "reordered",
 )
@@ -54,23 +56,31 @@ def _run_together(
     nodes: Observed, processes: Executor, *phases: Phase
 ) -> tuple[list[tuple[Tally, float]], float]:
     """Run the phases concurrently. Return their results and the peak memory of any node."""
+    stored_before, began_s = nodes.syslog_total(_STORED), time.monotonic()
     running = [processes.submit(run_phase, phase) for phase in phases]
     megabytes = nodes.megabytes()
     while not all(one.done() for one in running):
         time.sleep(0.2)
         megabytes = max(megabytes, nodes.megabytes())
-    return [one.result() for one in running], megabytes
+    results = [future.result() for future in running]
+    if WORKLOADS[phases[0].workload].is_syslog:
+        rate = (nodes.syslog_total(_STORED) - stored_before) / (time.monotonic() - began_s)
+        results[0] = results[0][0], rate
+        nodes.wait_for_syslog()
+    return results, megabytes
 
 
 def measure(nodes: Observed, processes: Executor, name: str, senders: int, seconds: int):
     workload, targets = WORKLOADS[name], nodes.targets
     acknowledged: Counter[str] = Counter()
+    datagrams: list[int] = []
     before = nodes.events()
 
     def at_full_speed(label: str, depth: int) -> tuple[float, float, int]:
         phase = Phase(name, label, targets, senders, math.inf, depth, max(2, seconds / 10))
         [(tally, rate)], megabytes = _run_together(nodes, processes, phase)
         acknowledged.update(tally.acknowledged)
+        datagrams.append(tally.datagrams)
         return rate, megabytes, depth
 
     tried = [at_full_speed(f"peak{depth}", depth) for depth in workload.peak_depths]
@@ -78,11 +88,12 @@ def measure(nodes: Observed, processes: Executor, name: str, senders: int, secon
     count, rate = _FACTOR * senders, peak / senders
     if not workload.peak_depths:
         count, rate = _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE
+    light_name = "http-lines" if workload.is_syslog else name
     [(heavy, reached), (light, _)], megabytes = _run_together(
         nodes,
         processes,
         Phase(name, "heavy", targets, count, rate, workload.depth, seconds),
-        Phase(name, "light", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True),
+        Phase(light_name, "light", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True),
     )
     if peak:  # the speed of a shared machine drifts within a minute
         peak = (peak + at_full_speed("after", peak_depth)[0]) / 2
@@ -99,6 +110,9 @@ def measure(nodes: Observed, processes: Executor, name: str, senders: int, secon
         "light_p99_ms": round(1000 * latencies_s[math.ceil(0.99 * len(latencies_s)) - 1]),
         **{event: round(number) for event, number in events.items()},
         **nodes.audit(acknowledged + heavy.acknowledged + light.acknowledged),
+        "dropped_silently": max(
+            0, sum(datagrams) + heavy.datagrams - nodes.syslog_total(_STORED, _DROPPED)
+        ),
         "disconnects": heavy.disconnects,
         "errors": dict(heavy.errors + light.errors),
     }

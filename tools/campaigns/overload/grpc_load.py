@@ -1,4 +1,4 @@
-"""Workloads for the gRPC port: streams, unary calls, OTLP and Connect."""
+"""Workloads for the gRPC port: streams, unary calls, OTLP, Connect and plain HTTP."""
 
 import asyncio
 import itertools
@@ -138,18 +138,31 @@ async def commit(sender: Sender) -> None:
 
 
 async def connect(sender: Sender) -> None:
-    """Publish as JSON over HTTP/1.1, which has one request in flight."""
+    """Publish as JSON."""
+
+    def body_of(value: bytes) -> bytes:
+        record = {"keyText": sender.name, "valueText": value.decode()}
+        return json.dumps({"topic": TOPIC, "records": [record]}).encode()
+
+    await _post(sender, "/millstream.v1.BrokerService/Publish", body_of)
+
+
+async def lines(sender: Sender) -> None:
+    """Post a line of text."""
+    await _post(sender, f"/v1/lines?topic={TOPIC}&service={sender.name}", bytes)
+
+
+async def _post(sender: Sender, path: str, body_of: Callable[[bytes], bytes]) -> None:
+    """Send lines over HTTP/1.1, which has one request in flight."""
     host, port = sender.target.address.split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     head = (
-        b"POST /millstream.v1.BrokerService/Publish HTTP/1.1\r\nhost: localhost\r\n"
-        b"content-type: application/json\r\ncontent-length: %d\r\n\r\n"
-    )
+        f"POST {path} HTTP/1.1\r\nhost: localhost\r\n"
+        "content-type: application/json\r\ncontent-length: %d\r\n\r\n"
+    ).encode()
     try:
         while await sender.take(1):
-            value = line(sender.name, sender.tally.acknowledged[sender.name]).decode()
-            record = {"keyText": sender.name, "valueText": value}
-            body = json.dumps({"topic": TOPIC, "records": [record]}).encode()
+            body = body_of(line(sender.name, sender.tally.acknowledged[sender.name]))
             began_s = time.monotonic()
             writer.write(head % len(body) + body)
             fields = await reader.readuntil(b"\r\n\r\n")

@@ -2,6 +2,7 @@
 
 import re
 import threading
+import time
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,11 +16,15 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.cluster.process_status import rss_megabytes
 from tests.cluster.scraping import samples
+from tests.waiting import wait_until
 from tools.campaigns.overload.sender import READ_TOPIC, TOPIC, Target, line
 
-_LINE = re.compile(rb"<(\S+) (\d+)>")
+_LINE = re.compile(rb"<([^\s<>]+) (\d+)>")
 # The shortest session timeout in common use. The default would hide a delay of half a minute.
 _SESSION_MS = 6_000
+_BACKLOG_S = 600
+# A node reads the kernel's count of dropped datagrams once a second.
+_KERNEL_DROPS_S = 2
 _GROUPS = ("python-member", "kafka-member")
 _EVENTS = {
     "millstream_nodes_fenced_total": "fenced",
@@ -34,7 +39,7 @@ _EVENTS = {
 class Observed:
     """Every node has all three roles, so Raft and the coordinators share the overloaded loop."""
 
-    def __init__(self, nodes: list[EmbeddedNode]) -> None:
+    def __init__(self, nodes: list[EmbeddedNode], syslog_ports: list[int]) -> None:
         self._nodes = nodes
         self.bootstrap = ",".join(node.address for node in nodes)
         count = len(nodes)
@@ -50,6 +55,7 @@ class Observed:
             Target(
                 nodes[one.leader_id - 1].address,
                 nodes[one.leader_id - 1].kafka_bootstrap,
+                syslog_ports[one.leader_id - 1],
                 load.topic_id,
                 one.partition,
                 read.topic_id,
@@ -72,6 +78,22 @@ class Observed:
             counts["errors_logged"] += node.log_path.read_text().count('"level": "error"')
         return counts
 
+    def syslog_total(self, *names: str) -> int:
+        """Return the sum of these syslog metrics over all nodes."""
+        wanted = {f"millstream_syslog_{name}" for name in names}
+        found = (sample for node in self._nodes for sample in samples(node.admin_port))
+        return round(sum(sample.value for sample in found if sample.name in wanted))
+
+    def wait_for_syslog(self) -> None:
+        """Wait until the nodes have stored or dropped everything that syslog senders have sent."""
+        wait_until(
+            lambda: not self.syslog_total("connections", "buffered_bytes"),
+            "the backlog of syslog",
+            pause_s=0.5,
+            timeout_s=_BACKLOG_S,
+        )
+        time.sleep(_KERNEL_DROPS_S)
+
     def audit(self, acknowledged: Counter[str]) -> dict[str, int]:
         """Count lost, duplicated and reordered lines, given each source's number of acknowledged
         lines."""
@@ -79,7 +101,8 @@ class Observed:
         newest: dict[str, int] = {}
         duplicated = reordered = 0
         for value in self._stored():
-            found = _LINE.search(value)
+            if (found := _LINE.search(value)) is None:
+                continue  # a syslog sender was stopped in the middle of a line
             source, number = found[1].decode(), int(found[2])
             if number in seen.setdefault(source, set()):
                 duplicated += 1
@@ -144,14 +167,22 @@ def observed(folder: Path, count: int) -> Iterator[Observed]:
     with ExitStack() as stack:
         reserved = stack.enter_context(closing(ReservedPorts()))
         ports = reserved.take_all([0] * count)
+        syslog_ports = reserved.take_all([0] * count)
         addresses = [f"127.0.0.1:{port}" for port in ports]
         settings = {
             "cluster_id": "overload",
             "controller_quorum_voters": ",".join(f"{n}@{a}" for n, a in enumerate(addresses, 1)),
             "otlp_logs_topic": TOPIC,
+            "syslog_topic": TOPIC,
         }
         nodes = [
-            EmbeddedNode(folder / f"node-{number}", port=port, node_id=number, **settings)
+            EmbeddedNode(
+                folder / f"node-{number}",
+                port=port,
+                node_id=number,
+                syslog_listener=f"127.0.0.1:{syslog_ports[number - 1]}",
+                **settings,
+            )
             for number, port in enumerate(ports, 1)
         ]
         # Keep the threads alive, because Linux kills a node when the thread that started it exits.
@@ -159,4 +190,4 @@ def observed(folder: Path, count: int) -> Iterator[Observed]:
         for node in nodes:
             stack.callback(node.kill)
         list(threads.map(EmbeddedNode.start, nodes))
-        yield Observed(nodes)
+        yield Observed(nodes, syslog_ports)

@@ -19,6 +19,7 @@ class Target:
 
     address: str
     kafka_address: str
+    syslog_port: int
     topic_id: bytes
     partition: int
     read_topic_id: bytes
@@ -34,6 +35,7 @@ class Tally:
     acknowledged: Counter[str] = field(default_factory=Counter)
     errors: Counter[str] = field(default_factory=Counter)
     disconnects: int = 0
+    datagrams: int = 0
     latencies_s: list[float] = field(default_factory=list)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from millstream.transport.event_loop import new_event_loop
 from millstream_server.runtime.system.memory import collect_garbage_rarely
 from millstream_server.runtime.system.platform import raise_descriptor_limit
-from tools.campaigns.overload import grpc_load, kafka_load
+from tools.campaigns.overload import grpc_load, kafka_load, syslog_load
 from tools.campaigns.overload.sender import Sender, Tally, Target
 
 
@@ -19,6 +19,7 @@ class Workload:
     # overload.
     peak_depths: tuple[int, ...]
     depth: int
+    is_syslog: bool = False
 
 
 _UNLIMITED = 1_000_000
@@ -31,6 +32,9 @@ WORKLOADS = {
     "publish": Workload(grpc_load.publish, *_UNARY),
     "otlp": Workload(grpc_load.export, *_UNARY),
     "connect": Workload(grpc_load.connect, (1,), 1),
+    "http-lines": Workload(grpc_load.lines, (1,), 1),
+    "syslog-tcp": Workload(syslog_load.tcp, (1,), 1, is_syslog=True),
+    "syslog-udp": Workload(syslog_load.udp, (1,), 1, is_syslog=True),
     "kafka-fetch": Workload(kafka_load.fetch, (8,), _UNLIMITED),
     "grpc-fetch": Workload(grpc_load.fetch, *_UNARY),
     "metadata": Workload(kafka_load.metadata, (8,), _UNLIMITED),

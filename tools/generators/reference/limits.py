@@ -19,6 +19,8 @@ from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX
 from millstream_server.kafka.protocol.messages import create_topics
 from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX
 from millstream_server.logs.ingestion.otlp.layout import EXPORT_BYTES_MAX, EXPORT_RECORDS_MAX
+from millstream_server.logs.ingestion.syslog import framing, messages, tcp
+from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.language import parser
 from millstream_server.logs.queries.scanning import results
@@ -60,6 +62,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | Records in a `Publish` request | {BrokerConfig().publish_records_max:,} |
 | An OTLP export | {_size(EXPORT_BYTES_MAX)} and {EXPORT_RECORDS_MAX:,} records |
 | One record of an OTLP export in JSON | {_size(PARSED_BYTES_MAX)} |
+| A request to `/v1/lines` | {_size(upload.BODY_BYTES_MAX)}, or {_size(upload.TEXT_BYTES_MAX)} after decompression, and {upload.LINES_MAX:,} lines |
 | Any other gRPC message, including a list of transactions | {_size(MESSAGE_BYTES_MAX)} |
 | Any other request in JSON | {_size(JSON_BYTES_MAX)} |
 | The headers of a request | {_size(HEADER_LIST_BYTES_MAX)} |
@@ -111,6 +114,15 @@ A cluster has {node.offsets_topic_num_partitions} shards (`offsets.topic.num.par
 | Idle time | {readable(kafka.idle_ms_max, "ms")} (`kafka.connections.max.idle.ms`) |
 | A stalled request or response | {readable(kafka.stall_ms_max, "ms")} |
 | Pending requests and responses of all clients | {_size(kafka.held_bytes_max)}. The node then closes the connection that holds the most. |
+
+## Syslog
+
+{head}
+| A message | {_size(framing.MESSAGE_BYTES_MAX)}, or one datagram |
+| Connections per port | {node.syslog_max_connections:,} (`syslog.max.connections`). A new connection then replaces one that has been idle for {readable(1000 * tcp.IDLE_S, "ms")}, or is rejected. |
+| UDP messages that wait to be stored | {_size(node.syslog_buffer_bytes)} (`syslog.buffer.bytes`) |
+| A message's own time | {readable(messages.BEHIND_MS_MAX, "ms")} before its arrival to {readable(messages.AHEAD_MS_MAX, "ms")} after it. Otherwise the record has the time of arrival. |
+| Storing the received messages at a shutdown | A quarter of `shutdown.timeout.ms` |
 
 ## Security
 

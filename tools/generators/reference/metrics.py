@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import millstream
 from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer
-from millstream_server.local_cluster import LocalCluster
+from millstream_server.local_cluster import LocalCluster, ReservedPorts
 from tests.cluster.scraping import scrape
 from tests.fakes.certificate_authority import Authority
 from tests.fakes.kafka_admin import KafkaAdmin
@@ -46,15 +46,22 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
     ids = "reference"
     tls = {node_id: authority.node(ids, node_id) for node_id in (1, 2, 3)}
     settings = {"offsets.topic.num.partitions": 1, "metadata.version.max": 1}
-    with LocalCluster.create(
-        folder / "cluster",
-        metadata=1,
-        brokers=1,
-        coordinators=1,
-        cluster_id=ids,
-        config=settings,
-        node_configs=tls,
-    ) as cluster:
+    with (
+        ReservedPorts() as ports,
+        LocalCluster.create(
+            folder / "cluster",
+            metadata=1,
+            brokers=1,
+            coordinators=1,
+            cluster_id=ids,
+            config={
+                **settings,
+                "syslog.listener": f"127.0.0.1:{ports.take()}",
+                "syslog.user": "syslog",
+            },
+            node_configs=tls,
+        ) as cluster,
+    ):
         cluster.start()
         client = {**authority.client(), "bootstrap.servers": cluster.bootstrap_servers}
         reading = {**client, "group.id": "readers", "auto.offset.reset": "earliest"}

@@ -35,6 +35,12 @@ tls:
   certManager:
     issuerRef: {name: company-ca, kind: ClusterIssuer}
     extraDnsNames: [logs.example.com]
+syslog:
+  enabled: true
+  tls: true
+  user: syslog
+  type: LoadBalancer
+  sourceRanges: [10.0.0.0/8]
 external:
   enabled: true
   loadBalancer:

@@ -83,6 +83,12 @@ Takes (list ROOT WORKLOAD).
   {{- end -}}
   {{- $_ := merge $settings (dict "console.enable" true "console.origins" $origins) -}}
 {{- end -}}
+{{- if has "broker" $workload.roles -}}
+  {{- range include "millstream.syslogPorts" $root | fromJsonArray -}}
+    {{- $_ := set $settings .setting (printf "0.0.0.0:%v" .containerPort) -}}
+    {{- with $values.syslog.user }}{{ $_ = set $settings "syslog.user" (replace "$" "$$" .) }}{{ end -}}
+  {{- end -}}
+{{- end -}}
 {{- if $values.tls.enabled -}}
   {{- $_ := merge $settings (dict
     "tls.certificate.file" "/etc/millstream/tls/$(POD_NAME).crt"

@@ -26,6 +26,7 @@ The shape combined needs at least three pods, but node.replicas is {{ $first.rep
   "^cluster\\.id$" "clusterId"
   "^((advertised\\.)?listeners|listener\\.name\\..*)$" "external"
   "^kafka\\.(advertised\\.)?listener$" "kafka and external"
+  "^syslog\\.((tls\\.)?listener|user)$" "syslog"
   "^console\\." "console"
   "^tls\\.(.*\\.file|client\\.auth|enable)$" "tls"
   "^(authentication\\.mode|authorization\\.mode|super\\.users|admin\\.token\\.file|cluster\\.secret\\.file|plaintext\\.credentials\\.allow)$" "auth"
@@ -97,6 +98,7 @@ Without TLS, clients inside Kubernetes cannot log in. Set tls.enabled=true or au
 {{- if include "millstream.declaration" . }}
   {{- include "millstream.provisioningProblems" . }}
 {{- end }}
+{{- include "millstream.syslogProblems" . }}
 {{- if and $values.console.origins (not $values.console.enabled) }}
 console.origins has no effect without console.enabled=true.
 {{- end }}

@@ -52,6 +52,10 @@ spec:
 {{- end }}
 {{- if has "broker" $workload.roles }}
   {{- $names = concat $names (include "millstream.bootstrapNames" $ | fromJsonArray) $manager.extraDnsNames }}
+  {{- if ($.Values.syslog).tls }}
+    {{- $syslog := printf "%s-syslog.%s.svc" (include "millstream.fullname" $) $.Release.Namespace }}
+    {{- $names = concat $names (list $syslog (printf "%s.%s" $syslog $.Values.clusterDomain)) }}
+  {{- end }}
   {{- if $servesOutside }}
     {{- $names = append $names (include "millstream.externalHost" (list $ "")) }}
   {{- end }}

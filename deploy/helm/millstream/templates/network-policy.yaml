@@ -14,6 +14,7 @@ spec:
         {{- if .Values.kafka.enabled }}
         - port: kafka
         {{- end }}
+        {{- include "millstream.syslogPolicyPorts" . }}
       from:
         - podSelector: {}
         - namespaceSelector:
@@ -28,6 +29,15 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if (.Values.syslog).sourceRanges }}
+    - ports:
+        {{- include "millstream.syslogPolicyPorts" . }}
+      from:
+        {{- range .Values.syslog.sourceRanges }}
+        - ipBlock:
+            cidr: {{ quote . }}
+        {{- end }}
+    {{- end }}
     {{- if .Values.external.enabled }}
     - ports:
         - port: external-grpc

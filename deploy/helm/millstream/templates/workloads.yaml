@@ -106,6 +106,13 @@ spec:
               containerPort: 19093
             {{- end }}
             {{- end }}
+            {{- if has "broker" .roles }}
+            {{- range include "millstream.syslogPorts" $ | fromJsonArray }}
+            - name: {{ .name }}
+              containerPort: {{ .containerPort }}
+              protocol: {{ .protocol }}
+            {{- end }}
+            {{- end }}
           {{- /* Recovery after an unclean stop may take a while, and counts as starting. */}}
           startupProbe:
             {{- include "millstream.probe" (list $ "startup" "/startupz") | nindent 12 }}

@@ -117,6 +117,12 @@ spec:
           annotations:
             summary: "{{ $labels.instance }} has rejected OTLP logs that exporters do not send again: these lines are lost."
             action: "Read the sender and the reason in the node's log lines 'OTLP export rejected' and 'OTLP records rejected'."
+        - alert: MillstreamSyslogDropped
+          expr: increase(millstream_syslog_dropped_messages_total[10m]) > 0
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.instance }} has dropped syslog messages ({{ $labels.cause }}): these lines are lost."
+            action: "Read the sender and the reason in the node's log lines 'syslog messages dropped'."
         - alert: MillstreamDescriptorsLow
           expr: (process_open_fds / process_max_fds > 0.8) and on (job, instance) millstream_build_info
           for: 5m

@@ -55,7 +55,15 @@ class TopicCounters:
 
 STAGES = ("queue", "append", "replicate", "respond")
 # The requests that have a duration. Records are pushed to consumers, so a fetch has none.
-APIS = ("produce", "publish", "list_offsets", "delete_records", "describe_log_dirs", "export_logs")
+APIS = (
+    "produce",
+    "publish",
+    "list_offsets",
+    "delete_records",
+    "describe_log_dirs",
+    "export_logs",
+    "write_lines",
+)
 
 
 class BrokerCounters:

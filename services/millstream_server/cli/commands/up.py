@@ -26,7 +26,9 @@ _EMBEDDED_STEM = "node"
 _METADATA_NODES = 3
 _COORDINATORS = 2
 _KAFKA_KEY = "kafka.listener"
+_SYSLOG_KEY = "syslog.listener"
 _ADMIN_KEY = "admin.listener"
+_SYSLOG_TLS_KEY = "syslog.tls.listener"
 _CONSOLE_KEY = "console.enable"
 
 
@@ -52,6 +54,17 @@ def up(
             "brokers use consecutive ports from this one. The default is the port after "
             "the gRPC ports, or any free port if that one is in use.",
             min=0,
+            max=65535,
+        ),
+    ] = None,
+    syslog_port: Annotated[
+        int | None,
+        typer.Option(
+            "--syslog-port",
+            metavar="PORT",
+            help="Receive syslog over UDP and TCP on this port. With `--brokers`, the brokers use "
+            "consecutive ports from this one.",
+            min=1,
             max=65535,
         ),
     ] = None,
@@ -124,6 +137,10 @@ def up(
     given = parse_assignments(settings or (), "-X")
     if kafka_port is not None and _KAFKA_KEY in given:
         raise CommandError(f"pass either --kafka-port or -X {_KAFKA_KEY}, not both")
+    if syslog_port is not None:
+        if _SYSLOG_KEY in given:
+            raise CommandError(f"pass either --syslog-port or -X {_SYSLOG_KEY}, not both")
+        given[_SYSLOG_KEY] = f"127.0.0.1:{syslog_port}"
     if no_restart and not brokers:
         raise CommandError("--no-restart needs --brokers: a single process is never restarted")
     if kafka_port == 0:
@@ -131,7 +148,7 @@ def up(
     secured = SecuredFolder(folder) if secure else None
     if secured:
         # The TLS settings are still missing here, so the listeners must be accepted without them.
-        without_tls = {"plaintext.allow": "true", **given}
+        without_tls = {"plaintext.allow": "true", **given, _SYSLOG_TLS_KEY: ""}
         secured.check_no_conflict(load_node_config(config, os.environ, without_tls))
     else:
         SecuredFolder(folder).check_not_secured("pass --secure")
@@ -209,6 +226,7 @@ def _up_embedded(
         addresses = [address, kafka_address, *(other.address for _, other in others)]
         flags["cluster.id"] = _secure_embedded(secured, node, addresses)
         loaded = load_node_config(config_path, os.environ, flags)
+    _note_syslog(invocation, node, [_syslog_listeners(node, 0)])
     announcement = Announcement(
         invocation.output,
         address,
@@ -220,6 +238,28 @@ def _up_embedded(
         targets=_scrape_targets(node),
     )
     raise Finished(run_embedded(loaded, announcement))
+
+
+def _syslog_listeners(config: "NodeConfig", index: int) -> dict[str, str]:
+    """Return the syslog addresses of the broker with this index, by setting."""
+    from millstream_server.node.listeners import with_ports
+
+    first = {_SYSLOG_KEY: config.syslog_listener, _SYSLOG_TLS_KEY: config.syslog_tls_listener}
+    return {
+        key: with_ports(first[key], lambda _, port: port + index) for key in first if first[key]
+    }
+
+
+def _note_syslog(
+    invocation: Invocation, config: "NodeConfig", brokers: list[dict[str, str]]
+) -> None:
+    for key in brokers[0]:
+        transports = "UDP or TCP" if key == _SYSLOG_KEY else "TLS"
+        addresses = " or ".join(listeners[key] for listeners in brokers)
+        invocation.output.note(
+            f"syslog that is sent to {addresses} over {transports} goes to the topic "
+            f"{config.syslog_topic}"
+        )
 
 
 def _scrape_targets(node: "NodeConfig") -> list["ScrapeTarget"]:
@@ -345,14 +385,15 @@ def _up_cluster(
         )
     flags = {"auto.create.topics.enable": "true", **given}
     # Each node validates its configuration too, but would report a mistake only in its log.
-    shared = load_node_config(config_path, os.environ, flags)
+    security = secured.node_settings("node-1") if secured else {}
+    shared = load_node_config(config_path, os.environ, {**flags, **security})
     if shared.config.all_listeners[1:] or shared.config.model_extra:
         raise CommandError(
             "with --brokers each node has one listener: run a single process, or start each node "
             "with 'millstream serve'"
         )
     values = shared.config.model_dump(by_alias=True)
-    config = {key: _plain(values[key]) for key in shared.origins}
+    config = {key: _plain(values[key]) for key in shared.origins if key not in security}
     config.setdefault(_CONSOLE_KEY, True)
     for key in ("listeners", _ADMIN_KEY):
         if key in config:
@@ -369,6 +410,10 @@ def _up_cluster(
     counts = {"metadata": _METADATA_NODES, "broker": brokers, "coordinator": _COORDINATORS}
     node_ids = {f"node-{number}": number for number in range(1, sum(counts.values()) + 1)}
     own = {number: secured.node_settings(stem) for stem, number in node_ids.items() if secured}
+    syslog = [_syslog_listeners(shared.config, index) for index in range(brokers)]
+    for number, listeners in enumerate(syslog, _METADATA_NODES + 1):
+        own[number] = {**own.get(number, {}), **listeners}
+    _note_syslog(invocation, shared.config, syslog)
     try:
         stored = stored_layout(folder, counts)
         cluster = LocalCluster.create(

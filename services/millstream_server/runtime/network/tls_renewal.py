@@ -35,7 +35,8 @@ class RenewedListenerTls:
     def __init__(
         self, files: TlsFiles, name: str, *, host: str, period_s: float = _PERIOD_S
     ) -> None:
-        """``host``: the host that clients connect to. Raises TlsError if the files are unusable."""
+        """``host``: the host that clients connect to; empty if it is not known. Raises TlsError if
+        the files are unusable."""
         self._files = files
         self._name = name
         self._host = host
@@ -95,7 +96,7 @@ class RenewedListenerTls:
 
     def _use(self, tls: ListenerTls) -> None:
         self._tls = tls
-        if not tls.names_host(self._host):
+        if self._host and not tls.names_host(self._host):
             _log.warning(
                 "clients cannot verify this node: its certificate does not name the host that "
                 "they connect to",

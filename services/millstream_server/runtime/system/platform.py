@@ -141,6 +141,9 @@ def open_descriptors() -> int:
 #: if both sockets have SO_REUSEADDR. On macOS, the server's ``bind`` fails.
 CAN_SHARE_BOUND_PORT = not _IS_MACOS
 _KEEPALIVE_IDLE: int = getattr(socket, "TCP_KEEPALIVE" if _IS_MACOS else "TCP_KEEPIDLE")
+_SO_MEMINFO = 55
+# The position of SK_MEMINFO_DROPS in the value of that option.
+_DROPS = slice(32, 36)
 
 
 def set_socket_option(endpoint: socket.socket, level: int, option: int, value: int) -> None:
@@ -158,6 +161,16 @@ def set_keepalive_times(endpoint: socket.socket, idle_s: int, interval_s: int, p
     set_socket_option(endpoint, socket.IPPROTO_TCP, _KEEPALIVE_IDLE, idle_s)
     set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, interval_s)
     set_socket_option(endpoint, socket.IPPROTO_TCP, socket.TCP_KEEPCNT, probes)
+
+
+def dropped_datagrams(endpoint: socket.socket) -> int:
+    """Return the kernel's 32-bit count of the datagrams that it has dropped for a socket. Returns 0
+    if the system does not report it, as on macOS."""
+    if not _IS_MACOS:
+        with suppress(OSError):
+            counters = endpoint.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _DROPS.stop)
+            return int.from_bytes(counters[_DROPS], sys.byteorder)
+    return 0
 
 
 # ---- memory

@@ -47,6 +47,11 @@ class ConnectionLimiter:
         """Stop counting a connection, if it is still counted."""
         self._entries.pop(key, None)
 
+    def drop_all(self) -> None:
+        """Close all counted connections."""
+        while self._entries:
+            self._entries.popitem()[1].drop()
+
     async def make_space(self) -> None:
         """Wait until another connection fits, and displace the oldest if it has had its time."""
         loop = asyncio.get_running_loop()

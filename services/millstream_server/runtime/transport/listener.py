@@ -20,12 +20,44 @@ _BACKLOG = 1024
 # The most connections that are accepted in one event loop iteration. A storm of new connections,
 # each of which may need a TLS handshake, then waits in the backlog and delays nothing else.
 _ACCEPTED_TOGETHER = 8
-_HANDSHAKE_S = 10.0
+HANDSHAKE_S = 10.0
 _NOT_LISTENING = (errno.EBADF, errno.EINVAL)
 # After these errors (no descriptors or no memory), connections wait in the backlog until a retry.
 _OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _RESOURCES_RETRY_S = 0.5
 _Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
+
+
+def bind_sockets(address: str, kind: socket.SocketKind) -> list[socket.socket]:
+    """Bind a non-blocking TCP or UDP socket to each IP address of a host, all with the same port.
+    Raises RuntimeError, which is caused by an OSError."""
+    host, port = split_address(address)
+    sockets: list[socket.socket] = []
+    is_dual_stack = False
+    try:
+        found = socket.getaddrinfo(host or None, port, type=kind, flags=socket.AI_PASSIVE)
+        # Bind IPv6 first, because a socket on the IPv6 wildcard address accepts IPv4 too.
+        for family, socket_address in sorted(
+            {(entry[0], entry[4]) for entry in found}, reverse=True
+        ):
+            if is_dual_stack and family == socket.AF_INET:
+                continue
+            sockets.append(endpoint := socket.socket(family, kind))
+            if kind == socket.SOCK_STREAM:  # with UDP, this would let two programs share the port
+                endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                is_dual_stack = socket_address[0] == "::" and socket.has_dualstack_ipv6()
+                endpoint.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
+            endpoint.bind((socket_address[0], port, *socket_address[2:]))
+            if kind == socket.SOCK_STREAM:
+                endpoint.listen(_BACKLOG)  # otherwise another program could bind to the port too
+            endpoint.setblocking(False)
+            port = endpoint.getsockname()[1]
+    except OSError as error:
+        for endpoint in sockets:
+            endpoint.close()
+        raise RuntimeError(f"Failed to bind to address {address}: {error}") from error
+    return sockets
 
 
 class Listener:
@@ -39,42 +71,11 @@ class Listener:
         reason. Raises RuntimeError if the address cannot be used."""
         self._tls = tls
         self._on_refused = on_refused
-        self._sockets: list[socket.socket] = []
+        self._sockets = bind_sockets(address, socket.SOCK_STREAM)
         # The tasks that accept connections or set them up.
         self._tasks: set[asyncio.Task[None]] = set()
         self._limiter: ConnectionLimiter | None = None
-        self.port = self._bind(address)
-
-    def _bind(self, address: str) -> int:
-        host, port = split_address(address)
-        try:
-            found = socket.getaddrinfo(
-                host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-            )
-        except OSError as error:
-            raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
-        is_dual_stack = False
-        # Bind IPv6 first, because a socket on the IPv6 wildcard address accepts IPv4 too.
-        for family, socket_address in sorted(
-            {(entry[0], entry[4]) for entry in found}, reverse=True
-        ):
-            if is_dual_stack and family == socket.AF_INET:
-                continue
-            listener = socket.socket(family, socket.SOCK_STREAM)
-            try:
-                listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                if family == socket.AF_INET6:
-                    is_dual_stack = socket_address[0] == "::" and socket.has_dualstack_ipv6()
-                    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
-                listener.bind((socket_address[0], port, *socket_address[2:]))
-                listener.listen(_BACKLOG)  # otherwise another program could bind to the port too
-            except OSError as error:
-                listener.close()
-                raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
-            listener.setblocking(False)
-            port = listener.getsockname()[1]
-            self._sockets.append(listener)
-        return port
+        self.port: int = self._sockets[0].getsockname()[1]
 
     def start(
         self,
@@ -157,7 +158,7 @@ class Listener:
                 await loop.connect_accepted_socket(lambda: connection, endpoint)
             else:
                 await loop.connect_accepted_socket(
-                    lambda: connection, endpoint, ssl=tls(), ssl_handshake_timeout=_HANDSHAKE_S
+                    lambda: connection, endpoint, ssl=tls(), ssl_handshake_timeout=HANDSHAKE_S
                 )
         except asyncio.CancelledError:
             endpoint.close()
@@ -167,13 +168,13 @@ class Listener:
             endpoint.close()
             on_failed(connection)
             if isinstance(error, ssl.SSLError | TimeoutError):
-                self._on_refused(peer, f"TLS: {_failure_reason(error)}")
+                self._on_refused(peer, f"TLS: {failure_reason(error)}")
         finally:
             if self._limiter is not None:
                 self._limiter.remove(task)
 
 
-def _failure_reason(error: OSError) -> str:
+def failure_reason(error: OSError) -> str:
     """Describe why a handshake failed, using OpenSSL's message if there is one."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message

@@ -31,6 +31,7 @@ AUDITED = {name for one in PUBLIC_SERVICES for name, row in one.rows.items() if 
 EVERYDAY = {
     "Produce",
     "Publish",
+    "WriteLines",
     "Session",
     "CommitOffsets",
     "CommitTransactionOffsets",

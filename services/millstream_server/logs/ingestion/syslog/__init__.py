@@ -1,0 +1,1 @@
+"""Receives syslog messages over UDP, TCP and TLS."""

@@ -1,0 +1,145 @@
+"""Stores the messages of syslog senders as one user, with that user's ACLs and quotas.
+
+Syslog has no acknowledgements, so the broker does the retries that other senders do themselves. A
+retry after an indeterminate error can duplicate a batch.
+"""
+
+import asyncio
+from collections.abc import Callable
+from datetime import tzinfo
+from itertools import groupby
+from operator import attrgetter
+
+from millstream.transport.tracebacks import without_tracebacks
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.ingestion.syslog.messages import Converted, convert
+from millstream_server.logs.ingestion.syslog.reports import Reports
+from millstream_server.logs.ingestion.writer import LineStore, Source
+from millstream_server.runtime.rpc.access import Operation
+from millstream_server.runtime.rpc.account import WRITING, Account
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
+from millstream_server.security.serving.guard import Guard
+
+#: A message, and the wall time of its arrival in milliseconds.
+Message = tuple[bytes, int]
+#: Removes and returns the next message of a sender; None if there is none now.
+Take = Callable[[], Message | None]
+
+# A batch fits into one portion of the writer, so that a retry repeats no successful write.
+_BATCH_BYTES = 256 * 1024
+# Covers the key, the header and the timestamp.
+_RECORD_OVERHEAD_BYTES = 160
+_RETRY_S_MIN, _RETRY_S_MAX = 0.05, 1.0
+
+
+class Intake:
+    """Shared by all syslog ports of a broker."""
+
+    def __init__(
+        self,
+        store: LineStore,
+        guard: Guard,
+        reports: Reports,
+        topic: str,
+        user: str,
+        zone: tzinfo | None,
+    ) -> None:
+        self.reports = reports
+        self.now_ms = store.clock.wall_ms
+        self.disconnected = guard.accounts.disconnected
+        self._store = store
+        self._guard = guard
+        self._topic = topic
+        self._user = user
+        self._zone = zone
+        self._batch_bytes = min(_BATCH_BYTES, store.request_bytes_max // 4)
+        self._applies_quotas = True
+        self._throttled: set[asyncio.Event] = set()
+
+    def caller_at(self, peer: str) -> Caller:
+        """Return the caller for the sender with this address."""
+        caller = Caller(self._user, peer)
+        return caller._replace(
+            access=self._guard.authorizer.access_of(caller, "Syslog", Operation.WRITE),
+            account=self._guard.accounts.of(caller),
+        )
+
+    def lift_quotas(self) -> None:
+        """Stop delaying messages, which would be lost because the node is stopping."""
+        self._applies_quotas = False
+        for resumed in self._throttled:
+            resumed.set()
+
+    async def store_batch(self, caller: Caller, take: Take) -> bool:
+        """Store the next messages of a sender, or return False if there are none. If the call is
+        cancelled, it reports all remaining messages as dropped."""
+        batch: list[Converted] = []
+        try:
+            size = await self._fill(batch, take)
+            if batch:
+                await self._wait_for_quotas(caller.account)
+                caller.account.charge_write(sum(len(record.value) for record in batch))
+                await self._write_with_retries(caller, batch, size)
+            return size > 0
+        except asyncio.CancelledError:
+            count = len(batch) + sum(bool(text) for text, _ in iter(take, None))
+            reason = "the node stopped before it could store them"
+            self.reports.note_drop("shutdown", caller.host, count, reason)
+            raise
+
+    async def _fill(self, batch: list[Converted], take: Take) -> int:
+        """Fill a batch, and return the size that was taken, including that of empty messages."""
+        size = 0
+        while size < self._batch_bytes and (message := take()) is not None:
+            size += _RECORD_OVERHEAD_BYTES
+            if message[0]:
+                batch.append(convert(*message, self._zone))
+                size += len(batch[-1].value)
+            if time_is_up():
+                await yield_time_slice()
+        return size
+
+    async def _wait_for_quotas(self, account: Account) -> None:
+        while self._applies_quotas and account.limited:
+            resumed = asyncio.Event()
+            if not account.hold(WRITING, resumed.set):
+                return
+            self._throttled.add(resumed)
+            try:
+                await resumed.wait()
+            finally:
+                self._throttled.discard(resumed)
+                account.forget(resumed.set)
+
+    async def _write_with_retries(self, caller: Caller, batch: list[Converted], size: int) -> None:
+        pause_s = _RETRY_S_MIN
+        while True:
+            try:
+                await self._write(caller, batch, size)
+                return
+            except ServiceError as error:
+                if without_tracebacks(error).reason is not Reason.UNAVAILABLE:
+                    self.reports.note_drop("rejected", caller.host, len(batch), error.message)
+                    return
+                if pause_s == _RETRY_S_MAX:
+                    self.reports.note_delay(error.message)
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _RETRY_S_MAX)
+
+    async def _write(self, caller: Caller, batch: list[Converted], size: int) -> None:
+        host = caller.host.encode()
+        with self._store.writer(caller, size) as writer:
+            for names_host, group in groupby(batch, attrgetter("names_host")):
+                source = Source.of(self._topic, host, {} if names_host else {"host": host})
+                if isinstance(target := await writer.target(source), ServiceError):
+                    raise target
+                values, times, _ = zip(*group, strict=True)
+                if (bounds := target.settings.timestamp_bounds) is not None:
+                    now_ms = self.now_ms()
+                    times = tuple(now_ms if bounds.violation(ms, now_ms) else ms for ms in times)
+                await writer.add_all(target, values, times)
+            await writer.finish()
+        self.reports.stored.inc(len(batch) - writer.rejected)
+        if (error := writer.first_error) is not None:
+            self.reports.note_drop("rejected", caller.host, writer.rejected, error.message)

@@ -1,0 +1,1 @@
+"""Receives lines of text or JSON over plain HTTP."""

@@ -1,0 +1,108 @@
+"""Serves `WriteLines`, with the same conversion of text to entries as ``millstream ship``."""
+
+from collections.abc import Iterator
+from datetime import tzinfo
+from itertools import groupby
+from operator import attrgetter
+
+from prometheus_client import CollectorRegistry, Counter
+
+from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
+from millstream_protocol.errors import ServiceError
+from millstream_server.logs.entries.containers import Headers
+from millstream_server.logs.entries.decompression import compression_of
+from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
+from millstream_server.logs.ingestion.text import upload
+from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
+from millstream_server.runtime.rpc.account import BYTES_IN
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
+from millstream_server.runtime.web.converter import Converter
+
+# The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
+_SLICE_BYTES = 2 * 1024
+# A larger or compressed body is checked on a thread.
+_ON_LOOP_BYTES_MAX = 256 * 1024
+# If the headers leave less space than this in a record, long entries are rejected instead of split.
+_ENTRY_BYTES_MIN = 256
+
+
+class LineServicer:
+    """Serves `WriteLines`."""
+
+    def __init__(self, store: LineStore, checker: Converter, registry: CollectorRegistry) -> None:
+        self._store = store
+        self._checker = checker
+        entries = Counter(
+            "millstream_uploaded_entries",
+            "Log entries in successful requests to /v1/lines, by result: stored or rejected.",
+            ("result",),
+            registry=registry,
+        )
+        self._stored, self._rejected = entries.labels("stored"), entries.labels("rejected")
+
+    async def write_lines(self, request: WriteLinesRequest, caller: Caller) -> WriteLinesResponse:
+        """Store the entries of a request. Raises ServiceError."""
+        upload.check_parameters(request)
+        zone, body = upload.zone_of(request), request.text
+        if len(body) <= _ON_LOOP_BYTES_MAX and not compression_of(body):
+            text = upload.checked_text(body)
+        else:
+            text = await self._checker.request(upload.checked_text, body, slow=True)
+        # The call holds the body three times: encoded, parsed, and as bytes.
+        with self._store.writer(caller, 3 * len(body) + len(text)) as writer:
+            # The table of calls has charged only the compressed size.
+            caller.account.charge(BYTES_IN, max(0, len(text) - len(body)))
+            writing = _Writing(writer, request, request.host or caller.host)
+            response = await writing.run(text, zone, self._store.clock.wall_ms())
+        self._stored.inc(response.stored)
+        self._rejected.inc(response.rejected)
+        return response
+
+
+class _Writing:
+    """One upload in progress."""
+
+    def __init__(self, writer: LineWriter, request: WriteLinesRequest, host: str) -> None:
+        self._writer = writer
+        self._topic = upload.topic_of(request)
+        names = {"host": host, "service": request.service}
+        self._headers = {name: value.encode() for name, value in names.items() if value}
+        self._key = b"/".join(self._headers.values())
+
+    async def run(self, text: bytearray, zone: tzinfo, now_ms: int) -> WriteLinesResponse:
+        """Store the entries. Raises ServiceError."""
+        writer, count = self._writer, 0
+        headers: Headers = ()
+        target = await self._target(headers)
+        entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
+        reader = EntryReader(zone, entry_bytes_max)
+        for entries in _entries_by_slice(reader, text, now_ms):
+            count += len(entries)
+            for own_headers, group in groupby(entries, attrgetter("headers")):
+                if own_headers != headers:
+                    target = await self._target(headers := own_headers)
+                run = list(group)
+                times = [entry.timestamp_ms for entry in run]
+                await writer.add_all(target, [entry.value for entry in run], times)
+            if time_is_up():
+                await yield_time_slice()
+        await writer.finish()
+        return WriteLinesResponse(
+            stored=count - writer.rejected,
+            rejected=writer.rejected,
+            first_error=writer.first_error.message if writer.first_error else "",
+            splits=reader.splits,
+        )
+
+    async def _target(self, own_headers: Headers) -> Target:
+        source = Source.of(self._topic, self._key, {**dict(own_headers), **self._headers})
+        if isinstance(target := await self._writer.target(source), ServiceError):
+            raise target
+        return target
+
+
+def _entries_by_slice(reader: EntryReader, text: bytearray, now_ms: int) -> Iterator[list[Entry]]:
+    for start in range(0, len(text), _SLICE_BYTES):
+        yield reader.feed(bytes(text[start : start + _SLICE_BYTES]), now_ms)
+    yield reader.finish(now_ms)
