@@ -183,7 +183,7 @@ campaign/storm: setup ## Run a group whose members and coordinators keep leaving
 campaign/processing: setup ## Check that Producer.process handles each record exactly once under faults: SECONDS RATE SEED
 	@$(BIN)/python -m tools.campaigns.processing
 
-campaign/fuzz: setup ## Fuzz the parsers of logins, HTTP/2, Kafka requests, batches and queries: MINUTES INPUT
+campaign/fuzz: setup ## Fuzz the parsers of logins, HTTP/2, Kafka, batches, queries and logs: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make campaign NAME=fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }

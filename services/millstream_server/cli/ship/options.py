@@ -1,15 +1,13 @@
 """The options that all inputs of ``ship`` share."""
 
 import os
-import re
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, datetime, tzinfo
 from pathlib import Path
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from millstream_server.cli.invocation.failures import UsageError
-
-_OFFSET = re.compile(r"(?:UTC)?([+-])([01]?\d)(?::?([0-5]\d))?")
+from millstream_server.runtime.text.time_zones import zone_named
 
 
 @dataclass(frozen=True)
@@ -30,18 +28,10 @@ def parse_zone(name: str | None) -> tzinfo:
     """Return the zone of --timezone, or this machine's zone for None. Raises UsageError."""
     if name is None or name == "local":
         return _local_zone()
-    if name.upper() in ("UTC", "Z"):
-        return UTC
-    if match := _OFFSET.fullmatch(name):
-        offset = timedelta(hours=int(match[2]), minutes=int(match[3] or 0))
-        return timezone(-offset if match[1] == "-" else offset)
     try:
-        return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
-        raise UsageError(
-            f"--timezone {name} is unknown: use a name such as Europe/Berlin or UTC, or an offset "
-            "such as +02:00"
-        ) from None
+        return zone_named(name)
+    except ValueError as error:
+        raise UsageError(f"--timezone {error}") from None
 
 
 def default_state_folder() -> Path:
