@@ -4,6 +4,9 @@ Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median)
 per producer latency), ONLY (``speed`` or ``scaling``). The run needs grep, jq and temporary disk
 space of 2.3 times MEGABYTES, plus 700 MB. It fails if a search returns the wrong number of hits,
 but not if it misses a goal.
+
+With BASELINE, a git revision, it instead compares the CPU time of searches with that version's.
+CORPUS then names a file of lines to search in place of the generated ones.
 """
 
 import asyncio
@@ -24,10 +27,12 @@ from typing import Any
 
 from millstream import Admin, NewTopic, search
 from tests.cluster.embedded_node import EmbeddedNode
+from tests.cluster.request_cost.versions import BenchmarkError, Version, unpack
 from tools.benchmarks.report import Report
+from tools.benchmarks.search.baseline import compare_with, lines_of
 from tools.benchmarks.search.latency import IDLE, producer_latencies_s
 from tools.benchmarks.search.lines import FIELD_FILTER, FIELD_QUERY, RARE_LITERAL, Lines
-from tools.benchmarks.search.loading import copied_to, send, send_as_kafka
+from tools.benchmarks.search.loading import Records, copied_to, send, send_as_kafka
 from tools.benchmarks.search.scaling import measure_scaling
 from tools.benchmarks.search.timing import Timer, WrongHitsError
 from tools.figures import integer, progress, selection
@@ -57,6 +62,16 @@ class Bench:
         self._lines = Lines(round(time.time()) * 1000)
         self.count = self._lines.count_in(megabytes)
         self._gap_ms = max(_GAP_MS_MIN, math.ceil(_SPAN_MS_MIN / (self.count // 10)))
+
+    def run(self, seconds: int) -> None:
+        """Load the topics and take all measurements, with this time per producer latency."""
+        self.load()
+        self.newest_errors()
+        self.rare_literal()
+        self.field_query()
+        self.last_five_minutes()
+        self.producers(seconds)
+        self.batch_formats()
 
     def load(self) -> None:
         """Write both topics, and a plain file with the lines of the large one."""
@@ -172,6 +187,18 @@ class Bench:
         return lambda: subprocess.check_output(words, env=environment).count(b"\n")
 
 
+def _compare(baseline: Version, lines: Lines, megabytes: int, repeat: int) -> None:
+    report = Report()
+    records: Callable[[], Records]
+    if corpus := os.environ.get("CORPUS"):
+        records = partial(lines_of, Path(corpus), lines.end_ms)
+        megabytes = round(Path(corpus).stat().st_size / 1e6)
+    else:
+        records = partial(lines.generate, lines.count_in(megabytes), _GAP_MS_MIN)
+    compare_with(baseline, records, repeat, report)
+    report.print(megabytes=megabytes, baseline=baseline.name, repeat=repeat)
+
+
 def main() -> None:
     """Run all measurements, and print the verdicts and the result line."""
     megabytes, seconds = integer("MEGABYTES", 2000), integer("SECONDS", 10)
@@ -184,26 +211,24 @@ def main() -> None:
     # SIGTERM also stops the node and removes its gigabytes of data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     report = Report()
+    lines = Lines(round(time.time()) * 1000)
     with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
-        node = EmbeddedNode(Path(folder))
         try:
-            node.start()
-            bench = Bench(node, megabytes, repeat, report)
-            if "speed" in parts:
-                bench.load()
-                bench.newest_errors()
-                bench.rare_literal()
-                bench.field_query()
-                bench.last_five_minutes()
-                bench.producers(seconds)
-                bench.batch_formats()
-            if "scaling" in parts:
-                measure_scaling(node, Lines(round(time.time()) * 1000), report)
-        except WrongHitsError as error:
+            if revision := os.environ.get("BASELINE"):
+                _compare(unpack(revision, Path(folder)), lines, megabytes, repeat)
+                return
+            node = EmbeddedNode(Path(folder))
+            try:
+                node.start()
+                if "speed" in parts:
+                    Bench(node, megabytes, repeat, report).run(seconds)
+                if "scaling" in parts:
+                    measure_scaling(node, lines, report)
+            finally:
+                node.stop()
+        except (BenchmarkError, WrongHitsError) as error:
             sys.exit(str(error))
-        finally:
-            node.stop()
-    report.print(megabytes=megabytes, lines=bench.count, repeat=repeat)
+    report.print(megabytes=megabytes, lines=lines.count_in(megabytes), repeat=repeat)
 
 
 if __name__ == "__main__":

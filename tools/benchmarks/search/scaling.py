@@ -1,14 +1,12 @@
 """Measures how the CPU time of a search grows with its hits and its partitions."""
 
 from itertools import product
-from pathlib import Path
 
 from millstream import Admin, NewTopic, Producer, search
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.process_status import cpu_seconds
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Lines
-from tools.benchmarks.search.timing import WrongHitsError
+from tools.benchmarks.search.timing import WrongHitsError, cpu_seconds_with_workers
 from tools.figures import progress
 
 _PARTITIONS = (20, 200, 2000)
@@ -33,13 +31,13 @@ def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
         _deal_out(node.address, topic, partitions, records)
         for hits, (order, newest_first) in product(_HITS, _ORDERS.items()):
             name, since_ms = f"{partitions:,} partitions, {order}", records[-hits][0]
-            before_s = _cpu_seconds_with_workers(node)
+            before_s = cpu_seconds_with_workers(node.pid)
             results = search(
                 topic, since=since_ms, newest_first=newest_first, bootstrap_servers=node.address
             )
             if (found := sum(1 for _ in results)) != hits:
                 raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
-            cpu_s = _cpu_seconds_with_workers(node) - before_s
+            cpu_s = cpu_seconds_with_workers(node.pid) - before_s
             report.add(f"{name}, {hits:,} hits, CPU seconds", cpu_s)
             per_hit_s[order, partitions, hits] = cpu_s / hits
     (few_hits, many_hits), fewest, most = _HITS, _PARTITIONS[0], _PARTITIONS[-1]
@@ -74,8 +72,3 @@ def _deal_out(address: str, topic: str, partitions: int, records: list[tuple[int
                 producer.send(topic, value, timestamp_ms=timestamp_ms, partition=partition)
         if failed := producer.flush().failed:
             raise RuntimeError(f"{failed} records for {topic} failed")
-
-
-def _cpu_seconds_with_workers(node: EmbeddedNode) -> float:
-    workers = Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()
-    return sum(map(cpu_seconds, (node.pid, *map(int, workers))))

@@ -3,7 +3,9 @@
 import statistics
 import time
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 
+from tests.cluster.process_status import cpu_seconds
 from tools.benchmarks.report import Report
 
 _TURNS_PER_RUN = 5
@@ -47,6 +49,12 @@ class Timer:
     def _add(self, name: str, runs_s: Sequence[float]) -> float:
         self._report.add(f"{name}, ms", *(1000 * seconds for seconds in runs_s))
         return statistics.median(runs_s)
+
+
+def cpu_seconds_with_workers(pid: int) -> float:
+    """Return the CPU time of a broker and its worker processes so far."""
+    workers = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    return sum(map(cpu_seconds, (pid, *map(int, workers))))
 
 
 def _run(name: str, work: Callable[[], int], hits: int) -> float:
