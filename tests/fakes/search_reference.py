@@ -12,7 +12,7 @@ from typing import NamedTuple
 from tests.fakes.kafka_batches import NOW_MS
 
 WORDS = (
-    *("error", "Timeout", "DISK", "7f3a", "a/b", 'say "hi"', "c:\\tmp", "<b>&", "two\nlines"),
+    *("errors", "Timeout", "DISK", "7f3a", "a/b", 'say "hi"', "c:\\tmp", "<b>&", "two\nlines"),
     *("Café", "ÉTÉ", "Ошибка", "失败", "🔥", "x", "500"),
 )
 LEVELS = {"DEBUG": 1, "info": 2, "WARN": 3, "Warning": 3, "ERROR": 4, "error2": 4, "FATAL": 5}
@@ -106,6 +106,11 @@ def _texts(record):
     return [text for _, text in _leaves(document)]
 
 
+def _has_word(record, word):
+    texts = _texts(record) + [value.decode() for _, value in record[4] if value]
+    return any(word.lower() in text.lower() for text in texts)
+
+
 def field_of(record, name):
     document = _document(record)
     if name == "message" and document is None:
@@ -151,7 +156,7 @@ def random_query(random, depth=2):
     word, sign = random.choice(WORDS), random.choice(list(_COMPARE))
     if kind <= 1:
         part = word[random.randrange(len(word)) :] if kind else word.upper()
-        return Query(_quoted(part), lambda one: any(part.lower() in t.lower() for t in _texts(one)))
+        return Query(_quoted(part), lambda one: _has_word(one, part))
     if kind == 2:
         return _on_field(name, f"={_quoted(word)}", lambda text: text.lower() == word.lower())
     if kind == 3:
@@ -172,7 +177,7 @@ def random_query(random, depth=2):
     if kind == 6:
         if random.random() < 0.5:
             return Query(f"{name}=*", lambda one: _has_field(one, name))
-        return _on_field(name, "=e*R", lambda text: bool(re.fullmatch("(?is)e.*r", text)))
+        return _on_field(name, "=e*S", lambda text: bool(re.fullmatch("(?is)e.*s", text)))
     left, right = random_query(random, depth - 1), random_query(random, depth - 1)
     if kind == 7:
         return Query(f"NOT ({left.text})", lambda one: not left.matches(one))

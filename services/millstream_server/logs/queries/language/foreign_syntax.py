@@ -38,6 +38,59 @@ _MISTAKES = [
         (rf"{_FIELD}\s*+<>", r"write \1!= instead of \1<>"),
     )
 ]
+_HABITS = [
+    (re.compile(pattern), advice)
+    for pattern, advice in (
+        (rf"{_FIELD}\s++(?i:not\s++in)\s*+[(\[]", r"To exclude values, write NOT \1 in (a, b)."),
+        (
+            rf"{_FIELD}(?::|\s++)(?i:in)\s*+[(\[]",
+            r"Write \1=a for one value, and \1 in (a, b) for several.",
+        ),
+        (
+            rf"{_FIELD}\s++(?:LIKE|CONTAINS|(?:like|contains)(?=\s++[\"'%]))\s",
+            r"To find a part of a field, write \1=*text*.",
+        ),
+        (rf"{_FIELD}\s++(?i:between)\s++\d", r"Write a range as \1>=a \1<=b."),
+        (
+            rf"{_FIELD}\s++IS\s++(?:NOT\s++)?NULL",
+            r"\1=* finds the lines with a value in the field.",
+        ),
+        (rf"_exists_:{_FIELD}", r"Did you mean \1=*?"),
+        (
+            rf"{_FIELD}:(?:\s++(?!(?:AND|OR|NOT)\b)|(?=[/\"]))(?!//)"
+            rf"(\"[^\"]{{0,60}}\"|[^\s()]{{1,60}})",
+            r"'\1:' is searched as text. Did you mean \1=\2?",
+        ),
+        (
+            r"\|\s*+(?:json|logfmt|pattern|regexp|unpack\w*|line_format|stats|where|grep|sort)\b",
+            "A query has no pipes. Fields need no parser, so write conditions such as status>=500.",
+        ),
+        (
+            r"(?:\w{1,20}_over_time|rate|sum|topk)\s*+(?:by\s*+\(|\([\w(, ]{0,60}\{)",
+            "A query has no functions. To count lines, use a count such as --count-by or --every.",
+        ),
+        (
+            rf"\{{?[\"']{_FIELD}[\"']\s*+:",
+            r"Words do not match the names of JSON fields. Write \1=value, or \1=* for any value.",
+        ),
+        (rf"\.{_FIELD}\s*+[=!<>]", r"Write the field \1 without the dot before it."),
+        (rf"[-!]{_FIELD}:([^\s()]{{1,60}})", r"To exclude lines, write \1!=\2."),
+        (
+            r"(?<=[\"']),",
+            "Separate terms with spaces. For a list of values, write field in (a, b).",
+        ),
+        (r"\+[^\W\d]", "A line must match every term, so leave out the +."),
+        (r"`[^`]++`", "Backticks are searched as text. Put a phrase in double quotes."),
+        (
+            r"/([^\s/]{0,60}[\\\[^$][^\s/]{0,60})/(?!\S)",
+            r'For a regular expression, write message~"\1".',
+        ),
+    )
+]
+# The rows of the command line and the console begin with the time of day.
+_SCREEN_ROW = re.compile(r"\s*+(?:> )?(?:[\w-]{1,10} ){0,2}\d\d:\d\d:\d\d\.\d{3}\s++\S++\s++\S")
+_RAW_LINE = re.compile(r"[^\"'=<>~]{0,60}\d\d:\d\d:\d\d\S*+(?:\s++\S++){3}")
+_RANGE = re.compile(r"(\d{1,9})(?:\.\.|-)(\d{1,9})")
 _WITH_COLON = re.compile(rf"{_FIELD}:(?P<value>[^/:\\][^:]*)")
 _EXCLUSION = re.compile(r"[-!](?P<term>[^\W\d].*)")
 
@@ -67,6 +120,28 @@ def mistake_in_bound(value: str) -> str | None:
     )
 
 
+def hint_about_pasted_line(query: str) -> str | None:
+    """Return a hint if the whole query looks like a log line."""
+    if _SCREEN_ROW.match(query):
+        return (
+            "This looks like a row from the screen, whose time, level and service may be spelled "
+            "differently in the line. Leave them out, and put the message in quotes."
+        )
+    if _RAW_LINE.match(query):
+        return "This looks like a pasted line. To search for it as one phrase, put it in quotes."
+    if "…[+" in query:
+        return "…[+ marks text that the screen omits. Search for the text before or after it."
+    return None
+
+
+def hint_at(query: str, start: int) -> str | None:
+    """Return a hint if the terms that begin at ``start`` look like a form of another tool."""
+    for pattern, advice in _HABITS:
+        if found := pattern.match(query, start):
+            return found.expand(advice)
+    return None
+
+
 def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
     """Return a hint about an unquoted word, if it needs one."""
     word = _shortened(word)
@@ -75,7 +150,7 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
     elif found := _EXCLUSION.fullmatch(word):
         advice = f"To exclude lines, write NOT {found['term']}."
     elif found := _WITH_COLON.fullmatch(word):
-        advice = f"Did you mean {found['field']}={found['value']}?"
+        advice = f"Did you mean {found['field']}={found['value'].removeprefix('=')}?"
     elif "|" in word:
         advice = "For alternatives, write OR between the words."
     elif "&&" in word:
@@ -91,10 +166,19 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
 
 def hint_about_value(field: str, value: str) -> str | None:
     """Return a hint about the unquoted value of ``field=value``, if it needs one."""
+    field, value = _shortened(field), _shortened(value)
+    as_text = f"{field}={value} is compared as one value."
+    if "," in value or (value.startswith("[") and value.endswith("]")):
+        items = list(filter(None, value.strip("()[]{}").split(",")))
+        listed = ", ".join(items) if len(items) > 1 else "a, b"
+        return f"{as_text} For a list of values, write {field} in ({listed})."
+    if (found := _RANGE.fullmatch(value)) and int(found[1]) < int(found[2]):
+        return f"{as_text} For a range, write {field}>={found[1]} {field}<={found[2]}."
+    if value.endswith("?") or (value.startswith("%") and value.endswith("%")):
+        return f"{as_text} The only wildcard is *."
     # A final `.*` is usual in a pattern for dotted names, as in `logger=app.*`.
     if "|" not in value and ".*" not in value.removesuffix(".*"):
         return None
-    field, value = _shortened(field), _shortened(value)
     return f"{field}={value} is not a regular expression. Did you mean {field}~{value}?"
 
 

@@ -4,11 +4,13 @@
 
     query   = all { "OR" all }
     all     = unary { [ "AND" ] unary }
-    unary   = "NOT" unary | "(" query ")" | field operator value | value
+    unary   = "NOT" unary | "(" query ")" | field operator value | list | JSON | value
+    list    = name "in" "(" value "," value { "," value } ")"
     field   = name | quoted
     value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
 
 In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
+A list and a piece of JSON can also be text from a line, so they find that text as well.
 """
 
 import operator
@@ -32,8 +34,12 @@ from millstream_server.logs.queries.language.terms import (
     Not,
     Term,
     Words,
-    number_in,
+    EqualsTime,
+    InStatusClass,
 )
+from millstream_server.logs.queries.language.numbers import number_in
+from millstream_server.logs.queries.language.pasted_json import PastedJson, pasted_json_at
+from millstream_server.logs.queries.language.time_values import instant_in
 from millstream_server.logs.queries.language.values import is_abbreviated
 
 _QUERY_LENGTH_MAX = 8192
@@ -49,6 +55,12 @@ _SPACE = re.compile(r"\s*")
 _KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
 _NAME = re.compile(r"[\w@][\w.@/-]*+")
 _OPERATOR = re.compile(r"\s*+(===|==|=|!=|<=|>=|<|>|~|!~)\s*")
+_ITEM = re.compile(r"""\"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|[^\s,()"']++""")
+_LIST = re.compile(
+    rf"({_NAME.pattern})\s++(?:in|IN)\s*+"
+    rf"\((\s*+(?:{_ITEM.pattern})(?:\s*+,\s*+(?:{_ITEM.pattern}))++)\s*+\)(?![^\s)])"
+)
+_STATUS_CLASS = re.compile(r"[1-5](?:xx|XX)")
 _QUOTES = "\"'"
 _COMPARISONS: dict[str, Comparison] = {
     "<": operator.lt,
@@ -63,6 +75,7 @@ class QueryError(ValueError):
 
     def __init__(self, problem: str, position: int) -> None:
         super().__init__(f"column {position + 1}: {problem}")
+        self.problem = problem
         self.position = position
 
 
@@ -95,9 +108,15 @@ class _Parser:
             raise QueryError(problem, _QUERY_LENGTH_MAX)
         if not self._text.strip():
             return None
-        query = self._any_of(0)
-        if self._next():
-            raise QueryError("this parenthesis was not opened", self._at)
+        self._hint(advice := foreign_syntax.hint_about_pasted_line(self._text))
+        try:
+            query = self._any_of(0)
+            if self._next():
+                raise QueryError("this parenthesis was not opened", self._at)
+        except QueryError as error:
+            if advice is None:
+                raise
+            raise QueryError(f"{error.problem}. {advice}", error.position) from None
         return query
 
     def _next(self) -> str:
@@ -146,10 +165,13 @@ class _Parser:
             if not self._skip(")"):
                 raise QueryError("this parenthesis is not closed", start)
             return term
-        self._terms += 1
+        self._count_terms(1, start)
+        return self._term()
+
+    def _count_terms(self, count: int, start: int) -> None:
+        self._terms += count
         if self._terms > _TERMS_MAX:
             raise QueryError(f"a query has at most {_TERMS_MAX} terms", start)
-        return self._term()
 
     def _term(self) -> Term:
         start = self._at
@@ -160,6 +182,14 @@ class _Parser:
             )
         if problem := foreign_syntax.mistake_at(self._text, start):
             raise QueryError(problem, start)
+        if found := _LIST.match(self._text, start):
+            return self._list(found)
+        if pasted := self._json_at(self._text, start):
+            self._at = pasted.end
+            text = self._text[start : pasted.end]
+            phrases = [Words(form.split("*")) for form in (text, text.replace('"', ""))]
+            return AnyOf([self._members(pasted), *phrases])
+        self._hint(habit := foreign_syntax.hint_at(self._text, start))
         name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
         if name and (found := self._take(_OPERATOR)):
             return self._condition(Field(name), found[1])
@@ -168,9 +198,35 @@ class _Parser:
         if not is_quoted:
             is_between = self._terms > 1 and self._next() not in ("", ")")
             self._hint(
-                foreign_syntax.hint_about_word("*".join(pieces), is_between_terms=is_between)
+                habit
+                or foreign_syntax.hint_about_word("*".join(pieces), is_between_terms=is_between)
             )
+        elif (pasted := self._json_at(pieces[0], 0)) and pasted.end == len(pieces[0]):
+            return AnyOf([self._members(pasted), Words(pieces)])
         return Words(pieces)
+
+    def _json_at(self, text: str, start: int) -> PastedJson | None:
+        pasted = pasted_json_at(text, start)
+        if pasted and self._terms + len(pasted.values) > _TERMS_MAX:
+            self._hint("The JSON has too many values, so it is searched as text. Paste fewer.")
+            return None
+        return pasted
+
+    def _members(self, pasted: PastedJson) -> Term:
+        self._terms += len(pasted.values) - 1
+        return AllOf([Equals(Field(name), value) for name, value in pasted.values])
+
+    def _list(self, found: re.Match[str]) -> Term:
+        field, terms = Field(found[1]), []
+        items = list(_ITEM.finditer(self._text, *found.span(2)))
+        self._count_terms(len(items) - 1, found.start())
+        for item in items:
+            self._at = item.start()
+            is_quoted = self._at_quote()
+            pieces = [self._quoted()] if is_quoted else item[0].split("*")
+            terms.append(self._equality(field, is_quoted, pieces))
+        self._at = found.end()
+        return AnyOf([*terms, Words(found[0].split("*"))])
 
     def _hint(self, text: str | None) -> None:
         if text is not None:
@@ -185,12 +241,14 @@ class _Parser:
             return self._comparison(field, _COMPARISONS[sign])
         is_negated = sign.startswith("!")
         self._negations += is_negated
-        term = self._pattern(field) if sign.endswith("~") else self._equality(field)
+        if sign.endswith("~"):
+            term = self._pattern(field)
+        else:
+            term = self._equality(field, self._at_quote(), self._pieces())
         self._negations -= is_negated
         return Not(term) if is_negated else term
 
-    def _equality(self, field: Field) -> Term:
-        is_quoted, pieces = self._at_quote(), self._pieces()
+    def _equality(self, field: Field, is_quoted: bool, pieces: list[str]) -> Term:
         if pieces == ["", ""]:
             return Exists(field)
         if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
@@ -202,7 +260,12 @@ class _Parser:
             self._hint(hint)
         if len(pieces) > 1:
             return MatchesWildcards(field, pieces)
-        return (EqualsAbbreviated if is_abbreviated(pieces[0]) else Equals)(field, pieces[0])
+        [value] = pieces
+        if not is_quoted and _STATUS_CLASS.fullmatch(value):
+            return InStatusClass(field, value[0])
+        if times_ns := instant_in(value):
+            return EqualsTime(field, value, times_ns)
+        return (EqualsAbbreviated if is_abbreviated(value) else Equals)(field, value)
 
     def _comparison(self, field: Field, compare: Comparison) -> Term:
         start = self._at

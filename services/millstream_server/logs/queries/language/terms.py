@@ -6,11 +6,14 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Literal, NamedTuple, Protocol
 
 from millstream_server.logs.line.fields import Field, Line
-from millstream_server.logs.line.folding import fold
-from millstream_server.logs.line.levels import LEVEL, LEVELS, SEVERITY_RANKS, line_rank
+from millstream_server.logs.line.folding import fold, unfolded
+from millstream_server.logs.line.levels import CODED_LEVELS, LEVEL, LEVELS, level_signs, line_rank
+from millstream_server.logs.queries.language.numbers import number_in, scientific_parts
+from millstream_server.logs.queries.language.requirements import Clue, LevelNumbers, Mark, Required
+from millstream_server.logs.queries.language.time_values import bound_in, time_in
 from millstream_server.logs.queries.language.values import digest, normalized
 
-Kind = Literal["exists", "text", "number", "time", "level"]
+Kind = Literal["exists", "text", "number", "level"]
 
 
 class Condition(NamedTuple):
@@ -20,19 +23,8 @@ class Condition(NamedTuple):
     kind: Kind
 
 
-class Severities(NamedTuple):
-    """Stands for the field ``severity_number`` with one of these values."""
-
-    numbers: frozenset[str]
-
-
-#: A condition that is cheap to check in raw bytes. For each inner sequence, a matching record
-#: contains at least one of its texts, regardless of letter case and JSON escapes.
-Required = Sequence[Sequence[str | Severities]]
 Comparison = Callable[[Any, Any], bool]
 
-_NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
-_INTEGER_DIGITS_MAX = 40
 # The plain characters at the start of a regular expression, unless the last one is optional.
 _PLAIN_START = re.compile(r"\^?((?:[\w :=,@/-](?![*?{]))*)", re.ASCII)
 _PATTERN_MEMORY_BYTES = 1 << 20
@@ -48,7 +40,7 @@ class Term(Protocol):
         """Yield the pieces of a line that make it match."""
 
     def required(self) -> Required:
-        """Return the texts that a matching record must contain."""
+        """Return the clues that a matching record must contain."""
 
     def conditions(self) -> Iterator[Condition]:
         """Yield the conditions on fields, including the negated ones."""
@@ -68,8 +60,7 @@ class Words:
             folded = fold(text)
             if _contains(folded, self._pieces):
                 for piece in self._pieces:
-                    start = folded.find(piece)
-                    yield text[start : start + len(piece)]
+                    yield unfolded(text, folded, piece)
 
     def required(self) -> Required:
         return [[piece] for piece in self._pieces]
@@ -92,8 +83,9 @@ class _FieldTerm:
     def required(self) -> Required:
         if not self._field.is_in_record:
             return ()
-        names = self._field.stored_names
-        return [*self._in_value(), *([names] if names else [])]
+        if not (names := self._field.stored_names):
+            return self._in_value()
+        return [*self._in_value(), [*names, *map(Mark, self._field.marks)]]
 
     def conditions(self) -> Iterator[Condition]:
         yield Condition(self._field, self._kind)
@@ -135,7 +127,20 @@ class Equals(_ValueTerm):
         return normalized(text) == self._value
 
     def _in_value(self) -> Required:
-        return [[self._value]]
+        return [[self._value, *scientific_parts(self._value)]]
+
+
+class EqualsTime(_ValueTerm):
+    """``field=2026-01-31T12:00:00Z``, which finds this time in any notation."""
+
+    def __init__(self, field: Field, value: str, times_ns: range) -> None:
+        super().__init__(field)
+        self._text = fold(value)
+        self._times_ns = times_ns
+
+    def _accepts(self, text: str) -> bool:
+        time_ns = time_in(text, self._times_ns.start)
+        return fold(text) == self._text if time_ns is None else time_ns in self._times_ns
 
 
 class EqualsAbbreviated(_ValueTerm):
@@ -168,7 +173,7 @@ class MatchesWildcards(_ValueTerm):
 
 
 class Compares(_ValueTerm):
-    """``field<value`` and its relatives. They compare numbers if the value is one, or else text."""
+    """``field<value`` and its relatives. They compare numbers, or else times, or else text."""
 
     def __init__(self, field: Field, compare: Comparison, value: str) -> None:
         super().__init__(field)
@@ -176,12 +181,26 @@ class Compares(_ValueTerm):
         self._text = fold(value)
         self._number = number_in(value)
         self._kind = "text" if self._number is None else "number"
+        self._time_ns = bound_in(value)
 
     def _accepts(self, text: str) -> bool:
+        if self._time_ns is not None and (time_ns := time_in(text, self._time_ns)) is not None:
+            return self._compare(time_ns, self._time_ns)
         if self._number is None:
             return self._compare(fold(text), self._text)
         number = number_in(text)
         return number is not None and self._compare(number, self._number)
+
+
+class InStatusClass(_ValueTerm):
+    """``field=5xx``, which finds the numbers from 500 to 599 and the text itself."""
+
+    def __init__(self, field: Field, digit: str) -> None:
+        super().__init__(field)
+        self._pattern = re.compile(f"{digit}(?:[0-9][0-9]|xx)")
+
+    def _accepts(self, text: str) -> bool:
+        return self._pattern.fullmatch(normalized(text)) is not None
 
 
 class ComparesLevel(_FieldTerm):
@@ -192,8 +211,6 @@ class ComparesLevel(_FieldTerm):
     def __init__(self, field: Field, compare: Comparison, rank: int) -> None:
         super().__init__(field)
         self._ranks = {other for other in range(len(LEVELS)) if compare(other, rank)}
-        # One of the stored names of this field, "severity", is part of "severity_number".
-        self._uses_severity = field.name == LEVEL.name
 
     def matches(self, line: Line) -> bool:
         return line_rank(line, self._field)[0] in self._ranks
@@ -203,10 +220,14 @@ class ComparesLevel(_FieldTerm):
         if text and rank in self._ranks:
             yield text
 
-    def _in_value(self) -> Required:
-        names = [name for rank in self._ranks for name in LEVELS[rank]]
-        numbers = frozenset(text for text, rank in SEVERITY_RANKS.items() if rank in self._ranks)
-        return [[*names, Severities(numbers)] if self._uses_severity and numbers else names]
+    def required(self) -> Required:
+        clues: list[Clue] = [name for rank in self._ranks for name in LEVELS[rank]]
+        if self._field.name != LEVEL.name:
+            return [clues, *super().required()]
+        for key, ranks in CODED_LEVELS.items():
+            if numbers := frozenset(text for text, rank in ranks.items() if rank in self._ranks):
+                clues.append(LevelNumbers(key, numbers))
+        return [[*clues, *(Mark(*sign) for sign in level_signs(self._ranks))]]
 
 
 class MatchesPattern(_ValueTerm):
@@ -301,14 +322,6 @@ class AnyOf(_Combination):
         """Combine the first requirement of each term, which concerns a value if any does."""
         each = [term.required() for term in self._terms]
         return [[text for required in each for text in required[0]]] if all(each) else ()
-
-
-def number_in(text: str) -> int | float | None:
-    """Return the number that a text is, in JSON's notation, or None."""
-    found = _NUMBER.fullmatch(text)
-    if found is None:
-        return None
-    return float(text) if found.lastindex or len(text) > _INTEGER_DIGITS_MAX else int(text)
 
 
 def _contains(text: str, pieces: Sequence[str]) -> bool:

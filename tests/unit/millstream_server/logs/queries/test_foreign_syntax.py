@@ -44,6 +44,31 @@ def test_the_syntax_of_another_tool_is_rejected_with_advice(text, advice):
         ("timeout -healthz", "NOT healthz"),
         ("level=eror", "'eror' is not a known level"),
         ("service=shop|cart", "service~shop|cart"),
+        ("status=500,502", "status in (500, 502)"),
+        ("status=[500, 502]", "status in (a, b)"),
+        ('service="a","b"', "field in (a, b)"),
+        ("status=500..599", "status>=500 status<=599"),
+        ("status=50?", "only wildcard is *"),
+        ("status in (500)", "status=a for one value"),
+        ("status in [500, 502]", "status in (a, b)"),
+        ("status:in(500,502)", "status in (a, b)"),
+        ("status not in (500, 502)", "NOT status in (a, b)"),
+        ("status: 500", "status=500?"),
+        ("path:/cart", "path=/cart?"),
+        ('message:"disk full"', 'message="disk full"?'),
+        ("-service:shop", "service!=shop"),
+        ("_exists_:user", "user=*"),
+        ("+timeout", "leave out the +"),
+        ("path LIKE '%cart%'", "path=*text*"),
+        ("timeout | json", "no pipes"),
+        ('count_over_time({a="b"}[5m])', "no functions"),
+        ("`disk full`", "double quotes"),
+        (r"/order\d+/", r'message~"order\d+"'),
+        (".status==500", "without the dot"),
+        ('"user":', "user=*"),
+        ("{'user': 'kim'}", "user=value"),
+        ("14:00:00.250 ERROR shop no stock  user=kim", "row from the screen"),
+        ('::1 - - [31/Jan/2026:12:00:00 +0000] "GET /" 502', "pasted line"),
     ],
 )
 def test_text_that_looks_like_the_syntax_of_another_tool_gets_a_hint(text, advice):
@@ -63,6 +88,11 @@ def test_text_that_looks_like_the_syntax_of_another_tool_gets_a_hint(text, advic
 )
 def test_quoted_text_dates_and_versions_get_neither_an_error_nor_a_hint(text):
     assert hints_about(text) == []
+
+
+def test_an_error_in_a_pasted_line_says_how_to_search_for_the_line():
+    with pytest.raises(QueryError, match=r"not opened.*put it in quotes"):
+        parse_query("Jan 31 12:00:00 web cart: step 1) failed")
 
 
 def test_hints_are_limited_and_those_about_negated_terms_come_first():

@@ -1,11 +1,14 @@
 """The query language: which lines a query matches, and how it reports mistakes."""
 
 import json
+from itertools import product
 
 import pytest
 
 from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
 from millstream_server.logs.queries.language.parser import QueryError, parse_query
+from millstream_server.logs.queries.language.values import normalized, quoted_value
 from millstream_server.logs.queries.scanning.needles import Prefilter
 
 LINE = {
@@ -106,7 +109,7 @@ def test_lines_with_a_lower_severity_number_are_not_parsed(more):
 
 def test_a_bare_name_is_found_in_a_message_that_is_an_object():
     assert matches("order=7 message.order=7 message=obj", {"message": {"msg": "obj", "order": 7}})
-    assert not matches("order=7", {"message": "order=7"})
+    assert matches("order=7", {"message": "order=7"})
 
 
 def test_a_line_that_is_not_json_is_found_by_its_text_and_its_pairs():
@@ -120,9 +123,113 @@ def test_a_deeply_nested_line_is_searched_as_text():
     assert matches("needle", b'{"a":' * 100_000 + b'"needle"')
 
 
-def test_only_reversible_changes_of_case_are_ignored():
-    assert matches("école", {"message": "ÉCOLE"})
-    assert not matches("5k", {"message": "5\N{KELVIN SIGN}"})
+@pytest.mark.parametrize(
+    "spellings",
+    [
+        ("école", "ÉCOLE"),
+        ("σοφός", "ΣΟΦΌΣ", "σοφόσ"),
+        ("straße", "STRAẞE", "STRASSE"),
+        ("İstanbul", "istanbul", "ISTANBUL", "\u0131stanbul"),
+        ("300k", "300\N{KELVIN SIGN}"),
+        ("5\N{MICRO SIGN}", "5\N{GREEK SMALL LETTER MU}"),
+        ("office", "o\N{LATIN SMALL LIGATURE FFI}ce"),
+    ],
+)
+def test_letter_case_is_ignored_in_every_script(spellings):
+    for typed, stored in product(spellings, repeat=2):
+        assert matches(typed, f"at {stored}.".encode(), b"", ())
+        assert matches(f"a={typed}", {"a": stored}, b"", ())
+
+
+def test_every_letter_is_found_by_its_other_cases():
+    characters = list(map(chr, range(0x80, 0x20000)))
+    assert "".join(c for c in characters if min(fold(c)).isascii()) == FOLDS_TO_ASCII
+    for character in characters:
+        for other in {character.upper(), character.title()} - {character}:
+            assert matches(other, character.encode(), b"", ())
+            assert matches(character, {"": other}, b"", ())
+
+
+def test_a_matched_text_is_right_where_folding_changes_the_length():
+    line = Line("t", None, "Maße der Straße sind OK".encode(), ())
+    assert list(parse_query("strasse ok").matched_texts(line)) == ["Straße", "OK"]
+
+
+@pytest.mark.parametrize(
+    "notations",
+    [
+        ("4.5e-05", "0.000045", "4.5E-5", "4.500000e-005"),
+        ("500", "500.0", "5e2", "5.0E2", "5e+02"),
+        ("-0.0000001", "-1e-7", "-1.0e-07"),
+        ("1234000", "1.234e+06"),
+        ("0", "0.0", "0.000000e+00"),
+    ],
+)
+def test_a_number_is_equal_in_every_notation(notations):
+    for typed, stored in product(notations, repeat=2):
+        assert matches(f"n={typed}", f'{{"n":{stored}}}'.encode())
+
+
+@pytest.mark.parametrize(
+    "ids", [("120e3", "12e4"), ("007", "7"), ("1e03", "1000"), (str(2**63), str(2**63 + 1))]
+)
+def test_ids_that_look_like_equal_numbers_differ(ids):
+    assert not matches(f"id={ids[0]}", {"id": ids[1]})
+
+
+@pytest.mark.parametrize(
+    "time",
+    [
+        *("2026-01-05T14:00:00.250Z", "2026-01-05 14:00:00,250", "2026-01-05T09:00:00.2501-05:00"),
+        *("Jan  5 14:00:00.250", 1767621600250, 1767621600.25),
+    ],
+)
+def test_times_compare_as_times(time):
+    line = {"time": time}
+    for bound in (
+        "2026-01-05T14:00:00Z",
+        '"2026-01-05 14:00"',
+        "2026-01-05T15:00+01:00",
+        "2026-01",
+    ):
+        assert matches(f"time>={bound}", line)
+        assert not matches(f"time<{bound}", line)
+    assert matches('time<2026-01-06 time<"05/Jan/2026:15:00:01 +0100"', line)
+    assert matches("time=2026-01-05T14:00:00.250Z time!=2026-01-05T14:00:00.251Z", line)
+
+
+@pytest.mark.parametrize(
+    ("text", "is_found"),
+    [
+        *(('"status": 404', True), ('"status":404,', True), ('"status": 40', False)),
+        *(("'\"status\": 404'", True), ('shop NOT "status": 404', False)),
+        *(('{"http": {"method": "GET"}}', True), ('{ "paid": false } shop', True)),
+        *(('"paid":false,"nothing":null}', True), ('"paid": false, "amount": 6', False)),
+        (json.dumps(LINE), True),
+        (json.dumps(LINE, indent=2), True),
+        *(("status=4xx", True), ("status=5XX", False), ('status="4xx"', False)),
+        *(("status in (500,404)", True), ("status IN (500, 502)", False)),
+        *(("level in ('error', warning)", True), ("NOT service in (sh*, cart)", False)),
+    ],
+    ids=lambda value: str(value)[:30],
+)
+def test_pasted_json_lists_and_status_classes_are_conditions(text, is_found):
+    assert matches(text) == is_found
+
+
+@pytest.mark.parametrize("text", ['{"a":1}', '"status": 500', "id in (1, 2)", "status=5xx"])
+def test_these_conditions_also_find_their_own_text(text):
+    assert matches(text, f"got {text} here".encode())
+
+
+def test_the_condition_of_a_group_finds_exactly_the_equal_values():
+    values = [
+        *("5xx", "500", "5e2", "500,502", "a*", "ab", "AB", 'a"b', "a\\", "a\nb", "a b", "", "OR"),
+        *("2026-01-05T14:00:00.250Z", "2026-01-05T15:00:00.250+01:00", '{"a":1}', "ß", "SS"),
+    ]
+    for typed, stored in product(values, repeat=2):
+        is_equal = normalized(typed) == normalized(stored)
+        assert matches(f"f==={quoted_value(typed)}", {"f": stored}) == is_equal
 
 
 def test_the_matched_texts_keep_their_spelling():

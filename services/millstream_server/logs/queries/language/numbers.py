@@ -1,0 +1,45 @@
+"""The notations of numbers in queries and in lines."""
+
+import re
+from decimal import Decimal
+
+_NUMBER = re.compile(r"-?[0-9]++(\.[0-9]++)?([eE][-+]?[0-9]++)?")
+_DECIMAL = re.compile(r"-?[0-9]++\.[0-9]++")
+# Programs write one digit before the point. Other forms, such as 120e3 and 1e03, are more often
+# hexadecimal IDs, which must not equal one another.
+_SCIENTIFIC = re.compile(
+    r"-?(?:[1-9](?:\.[0-9]++)?e(?:[-+][0-9]{1,3}|0|[1-9][0-9]{0,2})|0(?:\.0++)?e\+0{1,3})"
+)
+_INTEGER_DIGITS_MAX = 40
+
+
+def number_in(text: str) -> int | float | None:
+    """Return the number that a text is, in JSON's notation, or None."""
+    found = _NUMBER.fullmatch(text)
+    if found is None:
+        return None
+    return float(text) if found.lastindex or len(text) > _INTEGER_DIGITS_MAX else int(text)
+
+
+def in_plain_notation(folded: str) -> str:
+    """Return a number without an exponent, and without zeros at the end of its fraction. Any other
+    text is returned unchanged."""
+    if "e" in folded and _SCIENTIFIC.fullmatch(folded):
+        folded = format(Decimal(folded), "f")
+    if folded.endswith("0") and _DECIMAL.fullmatch(folded):
+        return folded.rstrip("0").removesuffix(".")
+    return folded
+
+
+def scientific_parts(plain: str) -> list[str]:
+    """Return texts of which every scientific notation of a plain number contains one."""
+    if "e" in plain or not _NUMBER.fullmatch(plain):
+        return []
+    first, *rest = plain.replace(".", "").strip("-0") or "0"
+    exponent = Decimal(plain).adjusted()
+    if rest:
+        mantissa = f"{first}.{''.join(rest)}"
+        return [mantissa] if len(rest) > 1 else [f"{mantissa}e", f"{mantissa}0"]
+    # The digit or a zero comes before the exponent, which may have a sign and leading zeros.
+    negative = [f"e-{-exponent}", "e-0"] if exponent <= 0 else []
+    return negative + ([f"{first}e{exponent}", f"0e{exponent}", "e+"] if exponent >= 0 else [])

@@ -1,0 +1,149 @@
+"""Finds the places where a record may contain a needle in other bytes than the needle's own.
+
+A *disguise* is a JSON escape, a colour code, a character that folds to ASCII, or journald's array
+of bytes. Some logs have one in every line, so it counts only if the bytes next to it fit a needle.
+Finding the first disguise within a needle is enough, and the byte before that one is literal.
+"""
+
+import json
+import re
+from collections.abc import Callable, Collection, Iterable
+from itertools import pairwise, product
+from string import ascii_lowercase, digits
+from typing import NamedTuple
+
+from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
+from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.line.text import COLOUR
+from millstream_server.logs.queries.scanning.raw_bytes import (
+    ESCAPE,
+    Data,
+    lower,
+    occurrences,
+    zero_digits,
+)
+
+# With more places than this, a pass of a regular expression is faster than a match at each place.
+_PLACES_MAX = 256
+_FOLDED_LENGTH_MAX = 3
+# The byte after a disguise. The group is empty if another disguise may follow.
+_NEXT = rb"((?:(?!\\{1,64}+[^nrt\"])[^#\x1b\x80-\xff])?)"
+_COLOUR = COLOUR.pattern.replace(r"\x1b", r"\x1b|\\u001[bB]").encode()
+# A disguise may itself be disguised, by an escape of these bytes or a colour code between these.
+_IN_DISGUISES = f"{ascii_lowercase}{digits}\\#".encode()
+_PAIRS_IN_DISGUISES = {
+    *product(b"u0abcdef", b"0abcdef"),
+    *pairwise(b"#0"),
+    *pairwise(BYTES_KEY.lower().encode()),
+}
+
+
+def spellings_of(character: str) -> tuple[bytes, bytes]:
+    """Return a non-ASCII character in UTF-8, and the last or only JSON escape for it."""
+    return character.encode(), json.dumps(character)[-7:-1].encode()
+
+
+def _colour_pattern(start: bytes) -> re.Pattern[bytes]:
+    """The groups are the bytes before and after consecutive colour codes. The pattern begins with
+    a literal, which is the only thing that ``re`` finds quickly."""
+    return re.compile(
+        rb"%b(?<=(.)(?=(?:%b){0,8}+%b).{%d})" % (re.escape(start), _COLOUR, _NEXT, len(start)),
+        re.DOTALL,
+    )
+
+
+class _Probe(NamedTuple):
+    """One kind of disguise."""
+
+    #: The start of every match.
+    start: bytes
+    pattern: re.Pattern[bytes]
+    #: Takes the groups of a match, of which there are two or more.
+    may_hide: Callable[..., bool]
+
+    def at(self, data: Data, places: Iterable[int]) -> list[int]:
+        match, may_hide = self.pattern.match, self.may_hide
+        return [at for at in places if (found := match(data, at)) and may_hide(*found.groups(b""))]
+
+    def anywhere(self, data: Data) -> list[int]:
+        if (places := occurrences(data, self.start, _PLACES_MAX)) is not None:
+            return places and self.at(data, places)
+        hiding = {groups for groups in set(self.pattern.findall(data)) if self.may_hide(*groups)}
+        matches = self.pattern.finditer(data) if hiding else ()
+        return [found.start() for found in matches if found.groups(b"") in hiding]
+
+
+class Disguises:
+    """The disguises that may hide one of some lowered needles. None stands for any text."""
+
+    def __init__(self, needles: Collection[bytes] | None) -> None:
+        self._is_any = needles is None
+        # Digits count as equal, as they do in the marks of formats.
+        self._needles = [zero_digits(needle) for needle in needles or ()]
+        self._bytes = set(b"".join([_IN_DISGUISES, *self._needles]))
+        self._pairs = _PAIRS_IN_DISGUISES.union(*map(pairwise, self._needles))
+        self._leading = {first for first, _ in self._pairs}
+        self._folded = {
+            spelling: fold(character).encode()
+            for character in FOLDS_TO_ASCII
+            if not set(fold(character).encode()).isdisjoint(b"".join(self._needles))
+            for spelling in spellings_of(character)
+        }
+        key = BYTES_KEY.encode()
+        not_text = re.compile(rb'(%b)([\\"#\x1b])(?<!(?=\\{0,8}+" ?: ?\\{0,8}+").)' % key)
+        self._probes = [_Probe(key, not_text, lambda *_: True)] + [
+            _Probe(start, _colour_pattern(start), self._splits) for start in (b"\x1b", b"#033")
+        ]
+        # The matches of these probes begin with ``ESCAPE`` in lowered data.
+        self._escape_probes = [
+            _Probe(b"\\u001", _colour_pattern(b"\\u001"), self._splits),
+            _Probe(b"\\u00", re.compile(rb"\\u00([2-7])([0-9a-fA-F])"), self._escapes),
+            *self._folding_probes(),
+        ]
+
+    def positions_in(self, data: Data, lowered: bytes) -> list[int]:
+        """Return the positions of the disguises."""
+        positions = [position for probe in self._probes for position in probe.anywhere(data)]
+        places = occurrences(lowered, ESCAPE, _PLACES_MAX)
+        for probe in self._escape_probes if places != [] else ():
+            positions += probe.anywhere(data) if places is None else probe.at(data, places)
+        return positions
+
+    def _folding_probes(self) -> Iterable[_Probe]:
+        by_start: dict[bytes, list[bytes]] = {}
+        for spelling in self._folded:
+            starts = {spelling[:2]}
+            if spelling.startswith(ESCAPE):
+                hexadecimal = spelling[2:4] if spelling[2:4].isdigit() else spelling[2:3]
+                starts = {ESCAPE + hexadecimal, ESCAPE + hexadecimal.upper()}
+            for start in starts:
+                by_start.setdefault(start, []).append(re.escape(spelling))
+        for start, spellings in by_start.items():
+            pattern = rb"%b(?<=(?:(?<=(.))|\A)(?=((?i:%b))%b).{%d})"
+            pattern %= re.escape(start), b"|".join(spellings), _NEXT, len(start)
+            yield _Probe(start, re.compile(pattern, re.DOTALL), self._folds)
+
+    def _escapes(self, high: bytes, low: bytes) -> bool:
+        return self._is_any or _compared(bytes([int(high + low, 16)]))[0] in self._bytes
+
+    def _splits(self, before: bytes, after: bytes) -> bool:
+        # After a backslash, the code is in nested JSON, and the byte before it is not known.
+        if self._is_any or before == b"\\":
+            return True
+        pair = tuple(_compared(before + after))
+        return pair in self._pairs if after else pair[0] in self._leading
+
+    def _folds(self, before: bytes, spelling: bytes, after: bytes) -> bool:
+        folded = self._folded[spelling.lower()]
+        if before == b"\\" or tuple(_compared(before + folded[:1])) in self._pairs:
+            return True
+        return any(  # A needle may begin within the character.
+            len(needle) <= _FOLDED_LENGTH_MAX
+            or _compared(after) in needle[1 : 1 + _FOLDED_LENGTH_MAX]
+            for needle in self._needles
+            if needle[0] in folded
+        )
+
+
+def _compared(text: bytes) -> bytes:
+    return zero_digits(lower(text))

@@ -1,0 +1,44 @@
+"""The forms of stored bytes in which the prefilter searches.
+
+StringZilla's vectorized functions are six to nine times faster than those of ``bytes``, and at
+least ten times faster than a regular expression.
+"""
+
+import stringzilla
+
+from millstream_server.logs.line.folding import FOLDS_TO_ASCII
+
+Data = bytes | memoryview
+
+#: In lowered data, this begins both a JSON escape and each character that folds to ASCII. One pass
+#: therefore finds them all. Needles are lowered too, so merging bytes can only add candidates.
+ESCAPE = b"\\u"
+_MERGED = {
+    byte: merged
+    for character in FOLDS_TO_ASCII
+    for byte, merged in zip(character.encode(), ESCAPE, strict=False)
+}
+_LOWERED = bytes(_MERGED.get(byte, byte) for byte in range(256)).lower()
+_ZEROED = bytes.maketrans(b"123456789", b"0" * 9)
+
+
+def lower(data: Data) -> bytes:
+    """Return data with its ASCII letters in lower case, and the bytes of ``ESCAPE`` merged."""
+    lowered: bytes = stringzilla.translate(data, _LOWERED)
+    return lowered
+
+
+def zero_digits(data: bytes) -> bytes:
+    """Return data with a zero in place of each digit."""
+    zeroed: bytes = stringzilla.translate(data, _ZEROED)
+    return zeroed
+
+
+def occurrences(data: Data, needle: bytes, count_max: int) -> list[int] | None:
+    """Return the positions of a needle, or None if there are more than ``count_max``."""
+    positions, position = [], -1
+    while (position := stringzilla.find(data, needle, position + 1)) >= 0:
+        positions.append(position)
+        if len(positions) > count_max:
+            return None
+    return positions
