@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 from millstream_server.logs.line.fields import Field, Line, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
-from millstream_server.logs.queries.language.terms import Condition, Equals, Exists, Required
+from millstream_server.logs.queries.language.requirements import Required
+from millstream_server.logs.queries.language.terms import Condition, Equals, Exists
 from millstream_server.logs.queries.language.values import (
     ABBREVIATION_LENGTH,
     abbreviated,

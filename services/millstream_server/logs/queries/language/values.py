@@ -8,23 +8,21 @@ import re
 from hashlib import blake2b
 
 from millstream_server.logs.line.folding import fold
+from millstream_server.logs.queries.language.numbers import in_plain_notation
 
 #: An abbreviation has at most this many characters.
 ABBREVIATION_LENGTH = 200
 _EDGE_LENGTH = 90
 _DIGEST_BYTES = 8
 _DIGEST = re.compile(r"…\[([0-9a-f]{16})\]…")
-_DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
 _BARE_NAME = re.compile(r"(?!(AND|OR|NOT)$)[A-Za-z_@][\w.-]*")
 _BARE_VALUE = re.compile(r"(?!(AND|OR|NOT)$)\w+")
 
 
 def normalized(text: str) -> str:
-    """Return a value without the differences that ``field=value`` ignores: letter case, and zeros
-    at the end of a decimal fraction."""
-    if text.endswith("0") and _DECIMAL.fullmatch(text):
-        return text.rstrip("0").removesuffix(".")
-    return fold(text)
+    """Return a value without the differences that ``field=value`` ignores: letter case, and the
+    notation of a number."""
+    return in_plain_notation(fold(text))
 
 
 def digest(text: str) -> str:
