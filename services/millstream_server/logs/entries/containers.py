@@ -44,8 +44,11 @@ def container_line(text: str) -> Wrapped | None:
     # A wrapper with more information than headers can hold is stored as it is.
     if name != "docker" or fields.keys() - _DOCKER_FIELDS or not isinstance(labels, dict):
         return None
-    headers += tuple((_encode(key).decode(), _encode(str(value))) for key, value in labels.items())
-    if headers_bytes(headers) > _HEADERS_BYTES_MAX:
+    if labels:
+        headers += tuple((_encode(key).decode(), _encode(str(labels[key]))) for key in labels)
+    if (labels or stream not in ("stdout", "stderr")) and headers_bytes(
+        headers
+    ) > _HEADERS_BYTES_MAX:
         return None
     is_partial = not inner.endswith("\n")
     return Wrapped(stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial)

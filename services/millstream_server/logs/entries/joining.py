@@ -8,7 +8,10 @@ announces a problem.
 import re
 from enum import Enum, auto
 
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.layers import recognize
+from millstream_server.logs.line.levels import LEVEL, line_rank
 
 # The signs are near the start of a line. This limit keeps the time linear.
 _EXAMINED_CHARS = 200
@@ -20,15 +23,12 @@ _LEVEL = re.compile(
 )
 _STRUCTURED = re.compile(r"\s*(?:\{\s*\"|(?:level|lvl|time|ts|msg)=)")
 _LEADING_TIME = re.compile(r"\s?\[?\w")
-_ERROR = re.compile(r"(?i:\b(?:error|err|fatal|critical|crit|severe|fail)\b)|^[EF]\d{4} |Exception")
-_WARNING = re.compile(r"(?i:\b(?:warn|warning|wrn)\b)|^W\d{4} ")
 _PYTHON = re.compile(r"(?:  \+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
 _PYTHON_TOP_FRAME = re.compile(r'  File ".*, in (?:<module>|_run_module_as_main)$')
 _PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct")
 _PYTHON_EXCEPTION = re.compile(r"[\w.<>]+(?::|$)")
-_EXCEPTION = re.compile(
-    r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w$]*+(?::|$| [\[(])|Error: "
-)
+_EXCEPTION = re.compile(r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w$]*+(?::|$| [\[(])")
+_QUALIFIED_EXCEPTION = re.compile(r"(?:[\w$]++\.)++[\w$]*(?:Exception|Error): ")
 _UNCAUGHT = ("Exception in thread ", "Unhandled exception. ")
 _FRAME = re.compile(r'\s+(?:at |File "|\.\.\. \d)')
 _TRACE_PART = re.compile(
@@ -51,6 +51,16 @@ _CLAUSES = (
 _SQL_CLAUSE = re.compile(rf"(?:{_CLAUSES}|{_CLAUSES.lower()})\b|\)")
 _CLOSING = re.compile(r"[\])}]+[,;]?$")
 _SLOW_QUERY = "# Time: "
+# Matches every line that starts a trace or that may continue an ordinary line.
+_ANY_SIGN = re.compile(
+    "|".join(
+        (
+            r"[\s\x1b]|[\w$.]{1,200}?(?:Exception|Error|Throwable)|Exception|Throwable",
+            *(sign.pattern for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE)),
+            *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY)),
+        )
+    )
+)
 
 
 class _Trace(Enum):
@@ -83,7 +93,7 @@ class Joiner:
             self._trace = _Trace.PYTHON_FRAMES
         elif start.startswith(_GO) or _GOROUTINE.match(start):
             self._trace = _Trace.GO
-        elif start.startswith(_UNCAUGHT):
+        elif start.startswith(_UNCAUGHT) or _QUALIFIED_EXCEPTION.match(start):
             self._trace = _Trace.MESSAGE
 
     def accepts(self, text: str, has_time: bool) -> bool:
@@ -100,7 +110,7 @@ class Joiner:
         return (
             self._count == 2
             and bool(_PYTHON.match(self._previous) and _PYTHON_TOP_FRAME.match(text))
-            and not _ERROR.search(self._start)
+            and not self._has_level("error")
         )
 
     def _continues(self, text: str, has_time: bool) -> bool:
@@ -159,7 +169,11 @@ class Joiner:
             return self._count == 1
         if self._trace is not _Trace.NONE or _FRAME.match(self._previous):
             return False
-        return not _EXCEPTION.match(start) and bool(_ERROR.search(start) or _WARNING.search(start))
+        return not _EXCEPTION.match(start) and self._has_level("warning")
+
+    def _has_level(self, lowest: str) -> bool:
+        rank, _ = line_rank(Line("", None, self._start.encode(errors="replace"), ()), LEVEL)
+        return rank is not None and rank >= RANKS[lowest]
 
     def _is_postgresql_part(self, text: str) -> bool:
         part = recognize(text)
@@ -176,6 +190,17 @@ class Joiner:
 def surely_starts_entry(text: str) -> bool:
     """Return True if a line that has a time cannot continue an entry. This is the fast path."""
     return (text[0] == "{" or text[0].isdigit()) and ":  " not in text
+
+
+def are_unrelated(only_line: str, text: str) -> bool:
+    """Return True if a line cannot continue an entry of one line. This is the other fast path."""
+    return not (
+        _ANY_SIGN.match(text, 0, _EXAMINED_CHARS)
+        or _ANY_SIGN.match(only_line, 0, _EXAMINED_CHARS)
+        or ":  " in text
+        or " call last):" in text
+        or " call last):" in only_line
+    )
 
 
 def _start_of(text: str) -> str:

@@ -11,7 +11,7 @@ from millstream_server.logs.entries.containers import (
     container_line,
     headers_bytes,
 )
-from millstream_server.logs.entries.joining import Joiner, surely_starts_entry
+from millstream_server.logs.entries.joining import Joiner, are_unrelated, surely_starts_entry
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine, split_point
 from millstream_server.logs.entries.timeline import Timeline
 
@@ -22,7 +22,7 @@ QUIET_S = 1.0
 # An entry that may still continue delays the entries of other streams, within these limits.
 _DELAY_MS_MAX = 2000
 _DELAY_BYTES_MAX = 4 * 1024 * 1024
-_BLANK_LINES_MAX = 2
+_BLANK_LINES_MAX = 5
 
 
 class Entry(NamedTuple):
@@ -42,7 +42,7 @@ class _Draft:
     prefix = ""
     headers: Headers = ()
     joiner: Joiner | None = None
-    blank_lines = 0
+    blank_lines = ""
     last_offset = 0
 
     def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
@@ -50,8 +50,6 @@ class _Draft:
         self.lines = [text]
         self.size = len(text)
         self.time_ms = time_ms
-        # False if the time is missing, or is that of the wrapper.
-        self.states_time = time_ms is not None
         self.arrived_ms = now_ms
 
 
@@ -100,7 +98,7 @@ class EntryReader:
         self._add_lines(self._splitter.feed(data), now_ms)
         for stream, pieces in list(self._partial.items()):
             if self._splitter.offset - pieces.offset > _DELAY_BYTES_MAX:
-                self._end_partial(stream, now_ms)
+                self._end_partial(stream)
         return self._take(now_ms)
 
     def flush(self, now_ms: int) -> list[Entry]:
@@ -116,7 +114,7 @@ class EntryReader:
         starts += [pieces.offset for pieces in self._partial.values()]
         self.unfinished_bytes = self._splitter.offset - min(starts) if starts else 0
         for stream in list(self._partial):
-            self._end_partial(stream, now_ms)
+            self._end_partial(stream)
         return self.flush(now_ms)
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
@@ -124,22 +122,21 @@ class EntryReader:
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
             if wrapped := container_line(text):
-                self._add_wrapped(draft, wrapped, now_ms)
+                self._add_wrapped(draft, wrapped)
             else:
                 self._add(draft)
 
-    def _add_wrapped(self, draft: _Draft, wrapped: Wrapped, now_ms: int) -> None:
+    def _add_wrapped(self, draft: _Draft, wrapped: Wrapped) -> None:
         draft.stream, draft.prefix, draft.headers = wrapped.stream, wrapped.prefix, wrapped.headers
         draft.lines = []
         self._partial.setdefault(wrapped.stream, draft).lines.append(wrapped.text)
         if not wrapped.is_partial:
-            self._end_partial(wrapped.stream, now_ms)
+            self._end_partial(wrapped.stream)
 
-    def _end_partial(self, stream: Hashable, now_ms: int) -> None:
+    def _end_partial(self, stream: Hashable) -> None:
         draft = self._partial.pop(stream)
         text = "".join(draft.lines)
         draft.lines, draft.size = [text], len(text)
-        draft.states_time = self._timeline.states_time(text, now_ms)
         self._add(draft)
 
     def _add(self, line: _Draft) -> None:
@@ -147,28 +144,38 @@ class EntryReader:
         previous = self._open.get(line.stream)
         if not text or text.isspace():
             if previous is not None:
-                previous.blank_lines += 1
+                previous.blank_lines += text + "\n"
+                if previous.blank_lines.count("\n") > _BLANK_LINES_MAX:
+                    del self._open[line.stream]
             return
-        is_first = line.states_time and surely_starts_entry(text)
+        is_first = line.time_ms and line.stream is None and surely_starts_entry(text)
         if previous is None or is_first or not self._join(previous, line):
             self._open[line.stream] = line
             self._drafts.append(line)
 
     def _join(self, draft: _Draft, line: _Draft) -> bool:
         text = line.lines[0]
-        size = draft.size + draft.blank_lines + 1 + line.size
-        if draft.blank_lines > _BLANK_LINES_MAX or size > self._bytes_max:
+        if len(draft.lines) == 1 and are_unrelated(draft.lines[0], text):
             return False
-        joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], draft.states_time)
+        size = draft.size + len(draft.blank_lines) + 1 + line.size
+        if size > self._bytes_max:
+            return False
+        joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
-            line.lines.insert(0, draft.lines.pop().lstrip("\n"))
+            line.lines.insert(0, draft.lines.pop().lstrip())
             line.offset = draft.last_offset
             return False
-        if not joiner.accepts(text, line.states_time):
+        if not joiner.accepts(text, self._states_time(line)):
             return False
-        draft.lines.append("\n" * draft.blank_lines + text)
-        draft.size, draft.blank_lines, draft.last_offset = size, 0, line.offset
+        draft.lines.append(draft.blank_lines + text)
+        draft.size, draft.blank_lines, draft.last_offset = size, "", line.offset
         return True
+
+    def _states_time(self, draft: _Draft) -> bool:
+        """Return True if the text has a time, and not only its wrapper."""
+        if draft.stream is None:
+            return draft.time_ms is not None
+        return self._timeline.states_time(draft.lines[0], draft.arrived_ms)
 
     def _take(self, now_ms: int) -> list[Entry]:
         drafts, taken = self._drafts, []
@@ -185,12 +192,13 @@ class EntryReader:
         stated = [draft.time_ms for draft in taken]
         self.timed_count += len(stated) - stated.count(None)
         following_ms = drafts[0].time_ms if drafts else None
-        times = self._timeline.complete(stated, following_ms, taken[-1].arrived_ms)
+        arrivals = [draft.arrived_ms for draft in taken]
+        times = self._timeline.complete(stated, arrivals, following_ms)
         entries = []
         for draft, time_ms in zip(taken, times, strict=True):
             value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
             limit = self._bytes_max
-            if draft.headers:
+            if draft.headers and len(value) > limit // 2:
                 limit = max(limit - headers_bytes(draft.headers), limit // 2)
             start = 0
             while len(value) - start > limit:

@@ -50,14 +50,30 @@ class Timeline:
         """Return True if a text has a time, without affecting the times of later lines."""
         return line_time_ns(text, self._zone, now_ms * _NS_PER_MS) is not None
 
-    def complete(self, times: list[int | None], following_ms: int | None, now_ms: int) -> list[int]:
+    def complete(
+        self, times: list[int | None], arrivals: list[int], following_ms: int | None
+    ) -> list[int]:
         """Fill in the missing times of consecutive entries, so that they sort in their order.
         ``following_ms`` is the time of the next entry, if it is known."""
-        if now_ms - self._last_arrived_ms < _INHERITANCE_MS:
-            last_ms = self._last_ms
-        else:
-            last_ms = min(now_ms, next(filter(None, times), following_ms or now_ms))
-        completed = [last_ms := time_ms or last_ms for time_ms in times]
-        if any(times):
-            self._last_ms, self._last_arrived_ms = last_ms, now_ms
+        completed: list[int] = []
+        # These entries have their time of arrival, unless the next stated time is earlier.
+        guessed = 0
+        for time_ms, arrived_ms in zip(times, arrivals, strict=True):
+            if time_ms is not None:
+                self._last_ms, self._last_arrived_ms = time_ms, arrived_ms
+                if guessed:
+                    _limit_last(completed, guessed, time_ms)
+                    guessed = 0
+            elif arrived_ms - self._last_arrived_ms < _INHERITANCE_MS:
+                time_ms = self._last_ms
+            else:
+                time_ms = arrived_ms
+                guessed += 1
+            completed.append(time_ms)
+        if guessed and following_ms is not None:
+            _limit_last(completed, guessed, following_ms)
         return completed
+
+
+def _limit_last(times: list[int], count: int, limit_ms: int) -> None:
+    times[-count:] = [min(time_ms, limit_ms) for time_ms in times[-count:]]

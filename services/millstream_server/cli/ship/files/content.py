@@ -13,6 +13,7 @@ from millstream_server.logs.entries.decompression import (
 )
 
 _READ_BYTES = 64 * 1024
+_PADDING = bytes(4)
 # The device and the inode.
 FileId = tuple[int, int]
 
@@ -54,7 +55,12 @@ class Content:
     def read(self, offset: int, size: int) -> bytes:
         """Return ``size`` bytes, or fewer at the end. Going back in a compressed file is slow."""
         if not self.is_compressed:
-            return os.pread(self._descriptor, size, offset)
+            data = os.pread(self._descriptor, size, offset)
+            if data.endswith(b"\0") and self._is_padding(offset + len(data)):
+                text = data.rstrip(b"\0")
+                # In UTF-16 and UTF-32, zeros are part of the characters.
+                return data if b"\0" in text[-4:] else text
+            return data
         if offset < self._start:
             self._rewind()
         while self._start + len(self._buffer) < offset + size:
@@ -86,6 +92,14 @@ class Content:
         """Return True if compressed content is corrupt or incomplete. This reads all of it."""
         self.read(sys.maxsize, 0)
         return self.corruption is not None
+
+    def _is_padding(self, offset: int) -> bool:
+        """Return True if only zeros follow. Some loggers preallocate them, and overwrite them."""
+        end = self.status().st_size
+        if os.pread(self._descriptor, len(_PADDING), max(0, end - len(_PADDING))) != _PADDING:
+            return False
+        starts = range(offset, end, _READ_BYTES)
+        return not any(os.pread(self._descriptor, _READ_BYTES, at).strip(b"\0") for at in starts)
 
     def _rewind(self) -> None:
         self._pieces = self._decompress()

@@ -3,6 +3,7 @@
 import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -43,8 +44,10 @@ class KnownContent:
         """Yield the positions of files that began like ``head`` and have left their path."""
         for size in self._head_sizes:
             for position in self._by_head.get(mark_after(head[:size], size), ()):
-                if not os.path.exists(position.path):
-                    yield position
+                with suppress(OSError):
+                    if os.stat(position.path).st_ino == position.version.inode:
+                        continue
+                yield position
 
 
 @dataclass

@@ -13,7 +13,7 @@ _ROTATION = re.compile(
 _EXTENSION = re.compile(r"(?<=.)(?:[._]log|\.(?:txt|out|err|jsonl?|ndjson|csv))+$")
 # These words describe a log, not the program that writes it.
 _KINDS = "access|errors?|err|out|output|stdout|stderr|debug|info|slow|current|latest|logs?"
-_KIND = re.compile(rf"{_KINDS}|production|development|\d+", re.IGNORECASE)
+_KIND = re.compile(rf"{_KINDS}|production|development|[-_\d]+", re.IGNORECASE)
 _KIND_SUFFIX = re.compile(rf"(?<=.)[-._](?:{_KINDS})$")
 _COMMON_FOLDERS = {"/", "log", "logs", "var", "tmp", "storage", "old", "archive"}
 # Folders in /var/log that hold the logs of other programs.

@@ -42,7 +42,7 @@ class Position(msgspec.Struct):
     is_distinctive: bool = False
     # True if all of ``version`` was acknowledged.
     is_complete: bool = False
-    # When the content disappeared, in seconds since 1970.
+    # When the content was given up and any gap was reported, in seconds since 1970.
     missing_since_s: float | None = None
 
 

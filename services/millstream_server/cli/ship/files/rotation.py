@@ -12,7 +12,11 @@ from millstream_server.cli.ship.files.content import Content, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
-from millstream_server.cli.ship.files.names import service_of_path, without_compression
+from millstream_server.cli.ship.files.names import (
+    rotation_number,
+    service_of_path,
+    without_compression,
+)
 from millstream_server.cli.ship.files.positions import (
     MARK_BYTES,
     LogState,
@@ -44,7 +48,9 @@ class RotatedLog:
         self._sources = [Source(context, live_path, position) for position in state.positions]
         # The sources that this run sends.
         self._selected: set[Source] = set()
-        self._unreported: set[Source] = set()
+        # Sources that have just left their file, and since when a copy has been sought.
+        self._sought: dict[Source, float | None] = {}
+        self._located_s = 0.0
         self._unreadable: set[Source] = set()
         self._files: list[File] = []
         self._ignored: dict[str, Version] = {}
@@ -63,6 +69,7 @@ class RotatedLog:
     def locate(self, listing: Listing, now_s: float) -> None:
         """Check that each known content is still in its file, under whatever name."""
         self.is_stale = False
+        self._located_s = now_s
         self._unreadable.clear()
         had_files, self._files = bool(self._files), listing.files_of(self._live_path)
         if had_files != bool(self._files):
@@ -70,10 +77,10 @@ class RotatedLog:
         self._watch_live_file()
         by_inode = {file.status.st_ino: file for file in self._files}
         for source in self._sources:
-            if source.position.missing_since_s is None:
+            if source.position.missing_since_s is None and source not in self._sought:
                 inode = source.position.version.inode
                 file = by_inode.get(inode) or listing.find(os.path.dirname(self._live_path), inode)
-                with self._using(source, now_s):
+                with self._using(source):
                     self._locate(source, file, now_s)
 
     def adopt(self, now_s: float) -> None:
@@ -103,12 +110,12 @@ class RotatedLog:
         for index, source in enumerate(sources):
             if not source.has_unread:
                 if source.holds_lines:
-                    source.release_quiet(now_s)
+                    source.release_quiet(self._located_s)
                 continue
             if source.is_new:
                 for older in sources[:index]:
                     older.flush()
-            with self._using(source, now_s):
+            with self._using(source):
                 source.read(now_s)
             return True
         return False
@@ -116,8 +123,8 @@ class RotatedLog:
     def flush(self) -> None:
         """Send the held entries and report the gaps, because the run is ending."""
         for source in self._sources:
-            if source in self._unreported and not self.is_stale:
-                self._report_gap(source)
+            if source in self._sought and not self.is_stale:
+                self._give_up(source)
             elif not source.has_unread:
                 source.flush()
 
@@ -132,21 +139,20 @@ class RotatedLog:
                 yield source
 
     @contextmanager
-    def _using(self, source: Source, now_s: float) -> Iterator[None]:
+    def _using(self, source: Source) -> Iterator[None]:
         try:
             yield
         except ContentChanged:
-            self._lose(source, now_s)
-            self._unreported.add(source)
+            self._lose(source)
         except OSError as error:
             source.close()
             self._unreadable.add(source)
             self._context.report.fail(f"cannot read {source.position.path}: {error.strerror}")
         source.rest()
 
-    def _lose(self, source: Source, now_s: float) -> None:
+    def _lose(self, source: Source) -> None:
         source.detach()
-        source.position.missing_since_s = now_s
+        self._sought[source] = None
         self.is_stale = True
         self._ignored.clear()
 
@@ -158,7 +164,9 @@ class RotatedLog:
         if self._state.pattern is None:
             times = (file.status.st_mtime_ns for file in self._files[:-1])
             self._state.history_ns = max(times, default=0)
-        self._state.pattern = live.match.pattern
+        if self._state.pattern != live.match.pattern:
+            self._state.pattern = live.match.pattern
+            self._context.changed.add(self._live_path)
 
     def _locate(self, source: Source, file: File | None, now_s: float) -> None:
         position = source.position
@@ -171,7 +179,9 @@ class RotatedLog:
         has_changed = version_of(status) != position.version
         if source.file_id is None:
             # A new file may have been given the inode of a deleted one.
-            is_related = file in self._files or position.is_distinctive or not has_changed
+            may_be_rotated = position.path in (path, self._live_path) or rotation_number(path)
+            is_related = position.is_distinctive or not has_changed
+            is_related = is_related or bool(may_be_rotated and file in self._files)
             if id_of(status) in self._context.claimed or not is_related:
                 raise ContentChanged
             source.claim(status)
@@ -185,10 +195,12 @@ class RotatedLog:
             position.path = old_path
         source.observe(path, status)
         self._select(source, file.match if file else None)
-        is_quiet = not source.has_unread and abs(now_s - source.active_s) >= ABANDONED_S
+        source.active_s = min(source.active_s, now_s)  # The clock may have been set back.
+        is_quiet = not source.has_unread and now_s - source.active_s >= ABANDONED_S
         if status.st_nlink == 0 and is_quiet:
             source.finish()
-            self._lose(source, now_s)
+            source.is_exhausted = True
+            self._lose(source)
 
     def _select(self, source: Source, match: Match | None) -> None:
         position, context = source.position, self._context
@@ -229,8 +241,8 @@ class RotatedLog:
             if is_recent and content.is_compressed and content.is_corrupt():
                 return False  # It is still being written.
             for source in sorted(missing, key=lambda source: -source.marks[-1].offset):
-                if marks := self._marks_in(source, file, content, now_s):
-                    self._attach(source, file, marks, now_s)
+                if marks := self._marks_in(source, file, content):
+                    self._attach(source, file, marks)
                     return False
             if match is None:
                 return True
@@ -241,21 +253,21 @@ class RotatedLog:
                 report = context.report.fail if match.pattern == match.name else context.report.warn
                 report(f"skipped {file.path}, because it is binary, not text")
                 return True
-            if original := self._original_of(file, content, now_s):
+            if original := self._original_of(file, content):
                 if is_recent:
                     return False
                 if original != self._live_path or _states_time(head, now_s):
                     context.report.note(f"skipped {file.path}, because it is a copy of {original}")
                     return True
-            self._add(file, match, content, head, now_s)
+            self._add(file, match, content, head)
         return False
 
-    def _marks_in(self, source: Source, file: File, content: Content, now_s: float) -> list[Mark]:
+    def _marks_in(self, source: Source, file: File, content: Content) -> list[Mark]:
         """Return the marks of a missing content up to the last one that the file has."""
         position, marks = source.position, source.marks
         was_rotated = (
             file.path != self._live_path
-            and now_s - (position.missing_since_s or now_s) < _ROTATION_S
+            and source in self._sought
             and without_compression(position.path) == position.path
             and (position.path == self._live_path or content.is_compressed)
         )
@@ -270,7 +282,7 @@ class RotatedLog:
         # With copytruncate, the lines that were read just before the truncation are in no copy.
         return found if was_rotated and not content.read(marks[-1].offset - 1, 1) else []
 
-    def _original_of(self, file: File, content: Content, now_s: float) -> str | None:
+    def _original_of(self, file: File, content: Content) -> str | None:
         """Return the path of a file that is sent, and of which this one is a copy or its start."""
         paths = {without_compression(file.path), self._live_path} - {file.path}
         for other in self._files:
@@ -285,13 +297,13 @@ class RotatedLog:
                 if content.is_start_of(held):
                     return f"the deleted {source.position.path}"
             elif source.position.path == self._live_path:
-                with self._using(source, now_s):
+                with self._using(source):
                     source.verify()  # It may have been truncated since the listing.
         if self.is_stale:
             raise ContentChanged
         return None
 
-    def _add(self, file: File, match: Match, content: Content, head: bytes, now_s: float) -> None:
+    def _add(self, file: File, match: Match, content: Content, head: bytes) -> None:
         context, version = self._context, version_of(file.status)
         service = (
             container_name(file.path, context.report) if not context.options.service else None
@@ -310,13 +322,13 @@ class RotatedLog:
                 break
             index -= 1
         self._sources.insert(index, source)
-        self._attach(source, file._replace(match=match), source.marks, now_s)
+        self._attach(source, file._replace(match=match), source.marks)
 
-    def _attach(self, source: Source, file: File, marks: list[Mark], now_s: float) -> None:
-        self._unreported.discard(source)
+    def _attach(self, source: Source, file: File, marks: list[Mark]) -> None:
+        self._sought.pop(source, None)
         self._context.changed.add(self._live_path)
         source.attach(file.path, file.status, marks)
-        with self._using(source, now_s):
+        with self._using(source):
             self._select(source, file.match)
             source.open()
 
@@ -326,23 +338,26 @@ class RotatedLog:
         missing = [source for source in self._sources if source.file_id is None]
         for newer_count, source in enumerate(reversed(missing)):
             source.finish()
-            missing_s = abs(now_s - (source.position.missing_since_s or now_s))
-            if missing_s < _ROTATION_S:
+            if source in self._sought:
+                since_s = self._sought[source] = self._sought[source] or now_s
+                if abs(now_s - since_s) >= _ROTATION_S:
+                    self._give_up(source)
                 continue
-            if source in self._unreported:
-                self._report_gap(source)
+            missing_s = now_s - (source.position.missing_since_s or now_s)
             if missing_s > _MISSING_S_MAX or newer_count >= _MISSING_COUNT_MAX:
                 self._sources.remove(source)
                 self._selected.discard(source)
                 self._context.changed.add(self._live_path)
 
-    def _report_gap(self, source: Source) -> None:
-        self._unreported.remove(source)
+    def _give_up(self, source: Source) -> None:
+        """Stop seeking a copy, and report the lines that may be lost."""
+        del self._sought[source]
+        source.position.missing_since_s = self._located_s
         self._context.changed.add(self._live_path)
         position, offset = source.position, source.marks[-1].offset
         is_compressed = without_compression(position.path) != position.path
         is_certain = source.has_unread and (is_compressed or position.version.size > offset)
-        if is_certain or position.path == self._live_path:
+        if is_certain or (position.path == self._live_path and not source.is_exhausted):
             event = "truncated or replaced" if os.path.exists(position.path) else "removed"
             self._context.report.gap(
                 f"{position.path} was {event}, and no rotated copy was found; "

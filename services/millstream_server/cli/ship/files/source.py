@@ -34,6 +34,8 @@ class Source:
         #: Like the position's marks, but including the unacknowledged entries.
         self.marks = position.marks or [_START]
         self.has_unread = not position.is_complete
+        #: True if the file was read to its end after its deletion.
+        self.is_exhausted = False
         #: When the last bytes were read.
         self.active_s = 0.0
         self._context = context
@@ -71,7 +73,7 @@ class Source:
     def attach(self, path: str, status: os.stat_result, marks: list[Mark]) -> None:
         """Continue in a file that has the last of ``marks``."""
         self.claim(status)
-        self.has_unread = True
+        self.has_unread, self.is_exhausted = True, False
         self.marks, self._reader, self._offset = marks, None, marks[-1].offset
         self.position.missing_since_s = None
         self.observe(path, status)
@@ -167,9 +169,9 @@ class Source:
                     "bytes of text were read"
                 )
 
-    def release_quiet(self, now_s: float) -> None:
-        """Send the held lines, if the file has been quiet for long enough."""
-        quiet_s = abs(now_s - self.active_s)  # The clock may have been set back.
+    def release_quiet(self, checked_s: float) -> None:
+        """Send the held lines, if the file had been quiet for long enough at ``checked_s``."""
+        quiet_s = checked_s - self.active_s
         if quiet_s >= ABANDONED_S:
             self.finish()
         elif quiet_s >= QUIET_S:

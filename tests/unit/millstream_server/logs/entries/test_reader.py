@@ -1,0 +1,187 @@
+"""Bytes become entries with the right text and time, however they are divided."""
+
+import json
+import random
+from datetime import datetime
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from millstream_server.logs.entries.reader import EntryReader
+
+NOW = "2026-01-10T00:00:00Z"
+INFO, WARNING, ERROR = (f"2026-01-05 08:00:00,123 {x} pay" for x in ("INFO", "WARNING", "ERROR"))
+PYTHON = 'Traceback (most recent call last):\n  File "a.py", line 3, in pay\n    f()\nKeyError: 7'
+CRASH = PYTHON.replace("in pay", "in <module>")
+DURING = "\n\nDuring handling of the above exception, another exception occurred:\n\n"
+CAUSE = "\n\nThe above exception was the direct cause of the following exception:\n\n"
+GROUP = """  + Exception Group Traceback (most recent call last):
+  |   File "a.py", line 1, in f
+  | ExceptionGroup: both (2 sub-exceptions)
+  +-+---------------- 1 ----------------
+    | ValueError: 1
+    +------------------------------------"""
+JAVA = """java.lang.IllegalStateException: no stock
+for this item
+\tat shop.Cart.pay(Cart.java:12)
+Caused by: java.io.IOException: closed
+\tat shop.Db.read(Db.java:7)
+\t... 3 more"""
+GO = """panic: runtime error: invalid memory address
+[signal SIGSEGV: segmentation violation code=0x1 addr=0x0 pc=0x48f5a6]
+
+goroutine 7 [running]:
+example.com/shop.(*Cart).Pay(0x0, {0x4b, 0x3})
+\t/src/cart.go:12 +0x26
+created by main.main in goroutine 1
+\t/src/main.go:8 +0x1d
+exit status 2"""
+PG = "2026-01-05 08:00:00.123 UTC [71] app@shop "
+ENTRIES = {
+    "python": [f"{ERROR}\n{PYTHON}", f"{WARNING}\n{PYTHON}", f"{ERROR}\n{CRASH}", INFO],
+    "chained": [f"{ERROR}\n{PYTHON}{DURING}{PYTHON}{CAUSE}{PYTHON}", INFO],
+    "long message": [f"{ERROR}\n{PYTHON}\nname\n  Field required", "INFO:     started"],
+    "group": [f"{ERROR}\n{GROUP}", INFO, GROUP, INFO],
+    "crash": [INFO, CRASH, "starting", WARNING, CRASH, CRASH],
+    "crash after a mention": [f"{INFO} /error 0 errors, no Exception", CRASH],
+    "thread": [INFO, f"Exception in thread Thread-1 (run):\n{PYTHON}", "done"],
+    "java": [f"{ERROR}\n\n{JAVA}", "plain", INFO, f'Exception in thread "main" {JAVA}', INFO],
+    "bare java": [JAVA, JAVA],
+    "go": [INFO, GO, "starting again", GO, GO],
+    "node": [INFO, "TypeError: x\n    at f (/a.js:1:2) {\n  code: 7\n}", "listening"],
+    "postgresql": [
+        f"{PG}ERROR:  syntax error\n{PG}STATEMENT:  SELECT a\n\tFROM b\n\t\n\tWHERE",
+        f"{PG}LOG:  checkpoint",
+    ],
+    "sql": [f"{INFO} SELECT a \nFROM b\nWHERE c > '2026-01-01 00:00:00'\n LIMIT 1", "done"],
+    "slow query": ["# Time: 2026-01-05T08:00:00.1Z\n# Query_time: 2\nuse a;\nselect 1;"] * 2,
+    "json": ['{"level":"error"}', PYTHON, '{\n  "a": 1\n}', '{"a":2}', '  {"a":3}'],
+    "unrelated": [INFO, "a print", "another", " WARN padded", ERROR, "from here on"],
+    "errors": [ERROR, "Error: one", "a print", "Error: two"],
+    "indented": ["  one", "  two"],
+}
+
+
+def ms(text):
+    return int(datetime.fromisoformat(text).timestamp() * 1000)
+
+
+def read(data, step=1 << 30, **options):
+    data = data.encode() if isinstance(data, str) else data
+    reader, entries = EntryReader(**options), []
+    for start in range(0, len(data), step):
+        entries += reader.feed(data[start : start + step], ms(NOW))
+    entries += reader.finish(ms(NOW))
+    assert reader.position == len(data)
+    return entries
+
+
+def texts(*arguments, **options):
+    return [entry.value.decode() for entry in read(*arguments, **options)]
+
+
+def times(lines, **options):
+    return [entry.timestamp_ms for entry in read("\n".join(lines), **options)]
+
+
+def docker(text, stream, partial=False, **more):
+    log = text if partial else text + "\n"
+    return json.dumps({"log": log, "stream": stream, **more, "time": "2026-01-06T00:00:00Z"}) + "\n"
+
+
+def cri(text, stream, partial=False):
+    return f"2026-01-06T00:00:00.000000001Z {stream} {'P' if partial else 'F'} {text}\n"
+
+
+@pytest.mark.parametrize("name", ENTRIES)
+def test_lines_that_belong_together_are_joined(name):
+    text = "\n".join(ENTRIES[name])
+    assert texts(text) == ENTRIES[name]
+    assert texts(text.replace("\n", "\r\n") + "\r\n", 5) == ENTRIES[name]
+
+
+@pytest.mark.parametrize("wrap", [docker, cri])
+def test_partial_lines_of_interleaved_container_streams_are_joined(wrap):
+    for expected in ENTRIES.values():
+        lines = "\n".join(expected).split("\n")
+        entries = read(
+            "".join(
+                wrap(line[:4], "stderr", True) + wrap("tick", "stdout") + wrap(line[4:], "stderr")
+                for line in lines
+            ),
+            100,
+        )
+        stderr = [e.value.decode() for e in entries if e.headers == (("stream", b"stderr"),)]
+        assert stderr == expected
+        assert len(entries) == len(expected) + len(lines)
+        assert {entry.timestamp_ms for entry in entries} == {ms("2026-01-06T00:00:00Z")}
+
+
+def test_docker_labels_become_headers():
+    (entry,) = read(docker("hi", "stdout", attrs={"team": "shop"}))
+    assert dict(entry.headers) == {"stream": b"stdout", "team": b"shop"}
+
+
+def test_compose_output_is_joined_for_each_container():
+    text = "".join(f"web-1  | {line}\ndb-1   | tick\n" for line in PYTHON.split("\n"))
+    assert texts(text) == [f"web-1  | {PYTHON}"] + ["db-1   | tick"] * 4
+
+
+@pytest.mark.parametrize("step", [1, 1000])
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_unicode_is_recognized_with_and_without_a_mark(encoding, mark, step):
+    lines = ["Größe 5 €", "\u0a05\u0100\u0a05 上 😀", "end"]
+    assert texts((mark + "\r\n".join(lines)).encode(encoding), step) == lines
+
+
+def test_windows_1252_may_be_mixed_with_utf_8():
+    assert texts("“Größe” €\n".encode("cp1252") + "é ".encode() + b"\xe9") == ["“Größe” €", "é é"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_an_oversized_line_is_split_without_losing_text(encoding):
+    line = "größe😀 " * 200_000
+    entries = read(f"{line}\nnext\n".encode(encoding), 100_000, entry_bytes_max=300_000)
+    assert max(len(entry.value) for entry in entries) <= 300_000
+    assert "".join(entry.value.decode() for entry in entries) == line + "next"
+
+
+def test_a_line_without_a_time_gets_that_of_its_neighbor():
+    first, second = "2020-01-01T00:00:00Z", "2021-01-01T00:00:00Z"
+    lines = ["banner", f"{first} a", "print", f"{second} b", "print"]
+    assert times(lines) == [ms(first)] * 3 + [ms(second)] * 2
+    assert times(["no", "times", "9999-01-01T00:00:00Z absurd"]) == [ms(NOW)] * 3
+
+
+def test_a_line_without_a_time_that_arrives_later_gets_the_current_time():
+    reader, later = EntryReader(), ms(NOW) + 60_000
+    entries = reader.feed(f"{INFO}\n".encode(), ms(NOW)) + reader.feed(b"a\nb\n", later)
+    assert [entry.timestamp_ms for entry in entries + reader.flush(later)][1:] == [later] * 2
+
+
+def test_missing_years_cross_new_year():
+    lines = ["Dec 31 23:59:59 web cron[1]: a", "Jan  1 00:00:01 web cron[1]: b"]
+    assert times(lines) == [ms("2025-12-31T23:59:59Z"), ms("2026-01-01T00:00:01Z")]
+
+
+def test_the_repeated_hour_at_the_end_of_dst_stays_in_order():
+    local = ["01:50", "02:10", "02:50", "02:49", "02:05", "02:55", "03:05"]
+    offsets = [2, 2, 2, 2, 1, 1, 1]
+    assert times([f"2025-10-26 {t}:00 INFO a" for t in local], zone=ZoneInfo("Europe/Berlin")) == [
+        ms(f"2025-10-26T{t}:00+0{offset}:00") for t, offset in zip(local, offsets, strict=True)
+    ]
+
+
+def test_resuming_at_any_position_loses_no_line():
+    chance = random.Random(1)
+    lines = "\n".join(entry for entries in ENTRIES.values() for entry in entries).split("\n")
+    data = "".join(
+        cri(f"{line} <{number}>", chance.choice(["stdout", "stderr"]), chance.random() < 0.2)
+        for number, line in enumerate(lines)
+    ).encode()
+    for end in chance.sample(range(len(data)), 30):
+        reader = EntryReader()
+        entries = reader.feed(data[:end], ms(NOW)) + read(data[reader.position :])
+        sent = b"".join(entry.value for entry in entries)
+        assert all(b"<%d>" % number in sent for number in range(len(lines)))

@@ -1,0 +1,82 @@
+"""``make bench NAME=ship``: measures how many lines ``millstream ship`` sends per second.
+
+The goal applies to the CPU time of the whole process, including its start, so it is the rate of
+one processor.
+"""
+
+import json
+import random
+import resource
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from tests.cluster.embedded_node import EmbeddedNode
+from tools.benchmarks.report import Report
+from tools.figures import integer
+
+_LINES_PER_S_MIN = 50_000
+_FORMATS = {
+    "JSON": '{{"time":"{at:%FT%T.%f}Z","level":"info","logger":"shop.orders",'
+    '"message":"order {id} was paid","duration_ms":{size},"trace_id":"{trace:032x}"}}',
+    "nginx": '10.0.0.7 - - [{at:%d/%b/%Y:%T} +0000] "GET /orders/{id} HTTP/1.1" 200 {size} "-" '
+    '"Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"',
+    "plain text": "{at:%F %T.%f} INFO shop.orders: order {id} was paid after {size} ms",
+    "text without times": "order {id} was paid after {size} ms, with the receipt {trace:x}",
+    "Docker": '{{"log":"INFO order {id} was paid after {size} ms\\n","stream":"stdout",'
+    '"time":"{at:%FT%T.%f}123Z"}}',
+}
+
+
+def write_log(path: Path, template: str, count: int) -> None:
+    """Write a log with about 20 lines per second."""
+    chance, at = random.Random(1), datetime(2026, 1, 5, tzinfo=UTC)
+    with path.open("w") as file:
+        for number in range(count):
+            at += timedelta(seconds=chance.random() / 10)
+            size, trace = chance.randrange(5000), chance.getrandbits(128)
+            print(template.format(at=at, id=number, size=size, trace=trace), file=file)
+
+
+def ship(path: Path, address: str, count: int) -> tuple[float, float]:
+    """Ship a file, and return the lines per second of CPU time and of elapsed time."""
+    command = [sys.executable, "-m", "millstream_server.cli", "ship", str(path), "-b", address]
+    command += ["--again", "-q", "--format", "json", "--state-dir", str(path.with_name("state"))]
+    begin_cpu_s, begin_s = _children_cpu_s(), time.monotonic()
+    sent = json.loads(subprocess.check_output(command))["records"]
+    if sent != count:
+        raise RuntimeError(f"sent {sent} of {count} lines")
+    return count / (_children_cpu_s() - begin_cpu_s), count / (time.monotonic() - begin_s)
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def main() -> int:
+    count, repeat, report = integer("RECORDS", 500_000), integer("REPEAT", 3), Report()
+    with tempfile.TemporaryDirectory(prefix="millstream-ship-") as folder:
+        node = EmbeddedNode(Path(folder, "node"))
+        node.start()
+        try:
+            for name, template in _FORMATS.items():
+                path = Path(folder, f"{name}.log")
+                write_log(path, template, count)
+                runs = [ship(path, node.address, count) for _ in range(repeat)]
+                by_cpu, by_clock = zip(*runs, strict=True)
+                report.add(name, *by_cpu, column="lines per second of CPU")
+                report.add(name, *by_clock, column="lines per second")
+                report.at_least(name, statistics.median(by_cpu), _LINES_PER_S_MIN)
+        finally:
+            node.stop()
+    report.print(lines=count)
+    return 1 if report.missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
