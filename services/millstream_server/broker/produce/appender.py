@@ -37,6 +37,8 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
     """Validate the payloads, or return False if that needs a thread. Raises ServiceError."""
     if append.from_kafka:
         return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
+    if codec is None and append.has_valid_payloads:
+        return True
     if codec is not None or any_slow_to_check(append.batches):
         return False
     check_payloads(append.batches, record_bytes_max)

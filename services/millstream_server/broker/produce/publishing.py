@@ -90,7 +90,8 @@ class Publishing:
         return _merge(len(records), groups.values(), responses)
 
     async def publish_lines(self, name: str, partition: int, lines: Lines, caller: Caller) -> None:
-        """Like ``publish``. A leader that is ready builds the batches directly from the columns."""
+        """Like ``publish``, for lines that are within the topic's size limit. A leader that is
+        ready builds the batches directly from the columns."""
         topic, size, now_ms = (
             self._routing.image.topic(name),
             lines.size_bytes,
@@ -109,7 +110,9 @@ class Publishing:
                     batches = _build_batches(
                         lines.values, lines.keys, lines.headers, times, _DEFAULT_OPTIONS
                     )
-                    await self._submit(topic, partition, batches, _DEFAULT_OPTIONS)[1]
+                    await self._submit(topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True)[
+                        1
+                    ]
                     return
                 finally:
                     self._appender.budget.give_back(size)
@@ -263,7 +266,13 @@ class Publishing:
         return response
 
     def _submit(
-        self, topic: TopicState, number: int, batches: list[bytes], request: pb.PublishRequest
+        self,
+        topic: TopicState,
+        number: int,
+        batches: list[bytes],
+        request: pb.PublishRequest,
+        *,
+        are_valid: bool = False,
     ) -> tuple[Append, asyncio.Future[None]]:
         loop = asyncio.get_running_loop()
         # The future does not hold the append, since that would create a reference cycle per call.
@@ -277,6 +286,7 @@ class Publishing:
             timeout_ms=request.timeout_ms,
             received_at_s=loop.time(),
             done=partial(_settle, future),
+            has_valid_payloads=are_valid,
         )
         self._appender.submit(append)
         return append, future

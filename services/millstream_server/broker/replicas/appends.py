@@ -53,6 +53,8 @@ class Append(Struct, eq=False):
     from_kafka: bool = False
     # Empty unless the batches are transactional.
     transactional_id: str = ""
+    # True if this broker built the payloads, from records whose sizes it has checked.
+    has_valid_payloads: bool = False
 
     # The broker sets the remaining fields.
     batches: Sequence[IncomingBatch] = ()

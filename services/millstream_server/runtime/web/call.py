@@ -1,7 +1,7 @@
 """Runs an HTTP request through the same table of calls as gRPC."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, Protocol
 
@@ -81,7 +81,7 @@ class WebCall:
             find_handler = anonymous.finder(find_handler)
         try:
             timeout_s = self._translation.timeout_s()
-            async with asyncio.timeout(timeout_s):
+            async with nullcontext() if timeout_s is None else asyncio.timeout(timeout_s):
                 self._message = await self._read(self._context.exchange)
         except ServiceError as error:
             find_handler = partial(_rejecting, find_handler, without_tracebacks(error))

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from http.client import responses
 from typing import cast
 
@@ -34,6 +35,7 @@ from millstream_server.runtime.transport.time_budget import Share
 _KEEPALIVE_PROBES = 3
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
 _BUFFERED_BYTES_MAX = 64 * 1024
+_END_OF_MESSAGE = h11.EndOfMessage()
 
 
 class Http1Connection(Accepted):
@@ -136,11 +138,11 @@ class Http1Connection(Accepted):
             except h11.RemoteProtocolError as error:
                 self._reject(error.error_status_hint, str(error))
                 return
-            if isinstance(event, h11.Request):
+            if type(event) is h11.Request:
                 self._begin(event)
-            elif isinstance(event, h11.Data):
+            elif type(event) is h11.Data:
                 self._hold(event.data)
-            elif isinstance(event, h11.EndOfMessage):
+            elif type(event) is h11.EndOfMessage:
                 self._arrived.set()
             elif event is h11.PAUSED:
                 # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
@@ -270,8 +272,7 @@ class Http1Connection(Accepted):
         """See ``Exchange``."""
         if self._last or self._discards_input or self._http.their_state is not h11.DONE:
             fields = [*fields, (b"connection", b"close")]
-        reason = responses.get(status, "")
-        self._send(h11.Response(status_code=status, headers=fields, reason=reason))
+        self._send(_response_head(status, tuple(fields)))
 
     async def write(self, data: bytes | memoryview) -> None:
         """See ``Exchange``."""
@@ -282,7 +283,7 @@ class Http1Connection(Accepted):
         """See ``Exchange``."""
         if data:
             self._send(h11.Data(data))
-        self._send(h11.EndOfMessage())
+        self._send(_END_OF_MESSAGE)
         if self._transport.is_closing():
             return
         self._drop_body()
@@ -342,6 +343,11 @@ class Http1Connection(Accepted):
         self._drop_body()
         for task in self._tasks:
             task.cancel()
+
+
+@lru_cache(maxsize=16)  # Most responses have the same headers, which h11 is slow to validate.
+def _response_head(status: int, fields: tuple[tuple[bytes, bytes], ...]) -> h11.Response:
+    return h11.Response(status_code=status, headers=list(fields), reason=responses.get(status, ""))
 
 
 def _set_options(endpoint: socket.socket, limits: Limits) -> None:

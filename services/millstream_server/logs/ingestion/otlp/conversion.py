@@ -1,12 +1,15 @@
 """Converts encoded log records to lines, on the event loop or in a worker. Does no I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 
+from google.protobuf.message import DecodeError
 from msgspec import Struct
-from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, ScopeLogs
 
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
+from millstream_server.logs.ingestion.otlp.layout import records_in
 from millstream_server.logs.ingestion.otlp.log_records import PlainRecord, line_of, plain_record
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 
@@ -24,7 +27,8 @@ class ScopeRecords(Struct):
     origin: Mapping[str, object]
     scope_fields: Mapping[str, object]
     line_bytes_max: int
-    encoded: list[bytes]
+    #: A result of ``Layout.scope_logs``.
+    encoded: bytes
 
 
 class Converted(Struct):
@@ -42,22 +46,12 @@ class Converted(Struct):
 
 def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
     """Convert records, and count those that are invalid."""
-    result, json_messages = Converted(), JsonMessages()
+    result, json_messages = Converted(), JsonMessages() if are_json else None
     for scope in scopes:
         lines: list[bytes] = []
         timestamps_ms: list[int | None] = []
         origin, scope_fields, bytes_max = scope.origin, scope.scope_fields, scope.line_bytes_max
-        for data in scope.encoded:
-            try:
-                record = (
-                    _of_json(data, json_messages, result)
-                    if are_json
-                    else _of_protobuf(data, result)
-                )
-            except ValueError as error:
-                result.rejected += 1
-                result.first_problem = result.first_problem or str(error)
-                continue
+        for record in _records(scope.encoded, json_messages, result):
             lines.append(line_of(origin, scope_fields, bytes_max, record))
             time_ns = record.time_ns or record.observed_ns
             if 0 < time_ns < _TIME_NS_MIN:
@@ -66,11 +60,33 @@ def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
                 time_ns = record.observed_ns if record.observed_ns >= _TIME_NS_MIN else 0
             timestamps_ms.append(time_ns // 1_000_000 or None)
         result.scopes.append((lines, timestamps_ms))
-    result.unknown_field = json_messages.warning
+    result.unknown_field = json_messages.warning if json_messages else ""
     return result
 
 
-def _of_json(text: bytes, messages: JsonMessages, result: Converted) -> PlainRecord:
+def _records(
+    scope_logs: bytes, json_messages: JsonMessages | None, result: Converted
+) -> Iterator[PlainRecord]:
+    if json_messages is not None:
+        return _each_valid(scope_logs, partial(_of_json, json_messages), result)
+    try:
+        return map(plain_record, ScopeLogs.FromString(scope_logs).log_records[:])
+    except DecodeError:
+        return _each_valid(scope_logs, _of_protobuf, result)
+
+
+def _each_valid(
+    scope_logs: bytes, read: Callable[[bytes, Converted], PlainRecord], result: Converted
+) -> Iterator[PlainRecord]:
+    for data in records_in(scope_logs):
+        try:
+            yield read(data, result)
+        except ValueError as error:
+            result.rejected += 1
+            result.first_problem = result.first_problem or str(error)
+
+
+def _of_json(messages: JsonMessages, text: bytes, result: Converted) -> PlainRecord:
     return usual_record(text) or _of_protobuf(messages.encode(LogRecord.DESCRIPTOR, text), result)
 
 

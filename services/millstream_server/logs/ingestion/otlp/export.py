@@ -148,22 +148,20 @@ class _Export(Struct):
             await self._reject(len(scope.records), error)
             return
         line_bytes = _LINE_BYTES + origin.size_bytes + shared.size_bytes
-        request, begins, ends = self._request, layout.begins, layout.ends
-        records: list[bytes] = []
-        for index in scope.records:
-            begin, end = begins[index], ends[index]
-            if end - begin > MESSAGE_BYTES_MAX:
-                await self._reject(1, _too_large(LogRecord, end - begin))
+        rest = scope.records
+        while rest:
+            records = layout.first_records(rest, _PIECE_BYTES - self._piece_bytes, line_bytes)
+            rest, size = rest[len(records) :], layout.span_bytes(records[0], records[-1])
+            if size > MESSAGE_BYTES_MAX:  # Only a single record can be larger than a piece.
+                await self._reject(1, _too_large(LogRecord, size))
                 continue
-            if not (records and self._piece):
-                records = []
-                self._piece.append(
-                    ScopeRecords(origin.values, shared.values, target.line_bytes_max, records)
-                )
-                self._targets.append(target)
-            records.append(request[begin:end])
-            self._piece_bytes += end - begin + line_bytes
-            if self._piece_bytes >= _PIECE_BYTES:
+            encoded = layout.scope_logs(self._request, records)
+            self._piece.append(
+                ScopeRecords(origin.values, shared.values, target.line_bytes_max, encoded)
+            )
+            self._targets.append(target)
+            self._piece_bytes += size + len(records) * line_bytes
+            if rest or self._piece_bytes >= _PIECE_BYTES:
                 await self._write_piece()
 
     async def _reject(self, count: int, error: ServiceError) -> None:
@@ -172,11 +170,8 @@ class _Export(Struct):
         self._writer.reject(count, error)
 
     async def _write_piece(self) -> None:
-        writer, targets, are_json = (
-            self._writer,
-            self._targets,
-            type(self._request) is WithJsonRecords,
-        )
+        writer, targets = self._writer, self._targets
+        are_json = isinstance(self._request, WithJsonRecords)
         converted = await writer.convert(self._piece_bytes, convert, self._piece, are_json)
         self._piece, self._targets, self._piece_bytes = [], [], 0
         self._warnings |= converted.warnings

@@ -45,6 +45,8 @@ def retry_fields(http_status: int, status: status_pb2.Status) -> Fields:
 
 def as_json(message: Message) -> bytes:
     """Encode a response or a ``google.rpc.Status`` as JSON."""
+    if not message.ListFields():  # the usual response
+        return b"{}"
     return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
 
 

@@ -2,11 +2,13 @@
 its limits before anything is stored. Does no I/O."""
 
 from array import array
+from bisect import bisect_right
 from collections.abc import Generator, Iterator
 from itertools import cycle
 
 from msgspec import Struct
 
+from millstream.record.wire import encode_varint
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 
@@ -106,6 +108,30 @@ class Layout:
                 yield Scope(resource, scopes[scope_at:scope_end], range(first, stop))
                 scope_at, first = scope_end, stop
             resource_at = resource_end
+
+    def span_bytes(self, first: int, last: int) -> int:
+        """Return the distance from the start of one record to the end of another."""
+        return self.ends[last] - self.begins[first]
+
+    def first_records(self, records: range, bytes_max: int, bytes_per_record: int) -> range:
+        """Return the first of a scope's records that fit ``bytes_max``, but at least one. Each
+        takes ``bytes_per_record`` more than its own size."""
+
+        def size_up_to(last: int) -> int:
+            return self.span_bytes(records[0], last) + (last + 1 - records[0]) * bytes_per_record
+
+        return records[: bisect_right(records, bytes_max, lo=1, key=size_up_to)]
+
+    def scope_logs(self, request: bytes, records: range) -> bytes:
+        """Return an encoded `ScopeLogs` that has these records of one scope."""
+        first = records[0]
+        tag_and_length = b"%c%s" % (_SECOND, encode_varint(self.span_bytes(first, first)))
+        return tag_and_length + memoryview(request)[self.begins[first] : self.ends[records[-1]]]
+
+
+def records_in(scope_logs: bytes) -> list[bytes]:
+    """Return the encoded records in a result of ``Layout.scope_logs``."""
+    return [scope_logs[at:end] for tag, at, end in fields(memoryview(scope_logs)) if tag == _SECOND]
 
 
 def _too_large() -> ServiceError:

@@ -73,7 +73,7 @@ def contents_of(request: bytes, are_json: bool) -> list[Any]:
     layout, contents = Layout(), []
     list(layout.scan(memoryview(request)))
     for scope in layout.scopes():
-        records = [request[layout.begins[index] : layout.ends[index]] for index in scope.records]
+        records = layout.scope_logs(request, scope.records)
         converted = convert([ScopeRecords({}, {}, 10**6, records)], are_json)
         contents.append((bytes(scope.resource), bytes(scope.encoded), converted))
     return contents
