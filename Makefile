@@ -245,6 +245,9 @@ bench/search: setup ## Measure searches against grep and jq, and their effect on
 bench/otlp: setup ## Compare a broker's CPU time per OTLP line with an earlier version: BASELINE REPEAT SECONDS
 	@$(BIN)/python -m tools.benchmarks.otlp
 
+bench/ship: setup ## Measure how many lines `millstream ship` sends on one processor: RECORDS REPEAT
+	@$(BIN)/python -m tools.benchmarks.ship
+
 bench/console: setup ## Measure the console's size, its load time in a large cluster, and a live tail: PARTITIONS GROUPS RATE SECONDS REPEAT ONLY
 	@$(BIN)/python -m tools.benchmarks.console
 

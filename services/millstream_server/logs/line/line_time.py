@@ -25,7 +25,7 @@ _NAMED = rf'(?:{"|".join(_KEYS)}|t)="?'
 # The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
 _BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
 _LATER_PAIR = re.compile(rf" {_NAMED}")
-_MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5})")
+_MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5}(?:[-T ]\d|\d{3}))")
 
 
 def line_time_ns(text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
