@@ -23,6 +23,7 @@ NOT_RUN = {
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
     "make ": "takes minutes to hours; test_tidy.py checks that the targets exist",
     "millstream tail ": "runs until it is stopped; test_search_commands.py stops it",
+    "millstream ship --follow ": "reads the system's logs; test_ship_files.py follows its own",
     "export BROKER_HOST": "the campaign of the shippers runs them with these variables",
     "otelcol-contrib ": "as above",
     "fluent-bit ": "as above",
@@ -50,7 +51,11 @@ def port() -> Iterator[int]:
 
 @pytest.fixture
 def terminal(tmp_path: Path, port: int) -> Iterator[Terminal]:
-    made = Terminal(tmp_path, {"MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}"}, port)
+    made = Terminal(
+        tmp_path,
+        {"MILLSTREAM_BOOTSTRAP_SERVERS": f"127.0.0.1:{port}", "XDG_STATE_HOME": str(tmp_path)},
+        port,
+    )
     yield made
     made.close()
 
