@@ -155,7 +155,7 @@ def test_arrow(install, servers):
     install("arrow")(ARROW, servers)
 
 
-def test_cli(install, servers):
+def test_cli(install, servers, tmp_path):
     with Producer(bootstrap_servers=servers, compression_type="zstd") as producer:
         producer.send("cli", "a" * 1_000)
     run = install("cli")
@@ -163,6 +163,8 @@ def test_cli(install, servers):
     assert "name: cli" in run(COMMAND, "topic", "list", "--format", "yaml", "-b", servers)
     assert "not exist" in run(COMMAND, "topic", "describe", "none", "-b", servers, status=69)
     assert "millstream[server]" in run(COMMAND, "up", status=1)
+    (tmp_path / "app.log").write_text("ERROR failed\nValueError: 7\n")
+    assert "sent 1 record" in run(COMMAND, "ship", "app.log", "--state-dir", "state", "-b", servers)
 
 
 def test_server(install):

@@ -37,6 +37,7 @@ from millstream._producer.record_input import (
     headers_overhead,
     sized,
 )
+from millstream.record.columns import RecordHeaders
 
 HeadersInput = Mapping[str, Any] | Iterable[tuple[str, Any]] | None
 # A batch, and the index of a record in it.
@@ -164,6 +165,8 @@ class Intake:
         self.granted = 0
         # Empty while a thread appends. Popping from and appending to a list is cheaper than a lock.
         self._turn = [None]
+        # Senders of logs pass the same headers with every record: as given, converted, and sized.
+        self._last_headers: tuple[object, RecordHeaders, int] = (None, (), 0)
 
     @property
     def busy(self) -> bool:
@@ -279,9 +282,14 @@ class Intake:
         overhead = RECORD_OVERHEAD_BYTES
         pairs = None
         if headers:
-            pairs = as_headers(headers)
+            given, pairs, pairs_bytes = self._last_headers
+            if headers is not given:
+                pairs = as_headers(headers)
+                pairs_bytes = headers_bytes(pairs)
+                if type(headers) is tuple and all(map(_is_immutable, headers)):
+                    self._last_headers = headers, pairs, pairs_bytes
             overhead += headers_overhead(pairs)
-            size += headers_bytes(pairs)
+            size += pairs_bytes
         if size - overhead > self._record_bytes_max:
             raise self._too_large(size - overhead)
         if timestamp_ms is not None:
@@ -509,6 +517,10 @@ class Intake:
             self._memory.add(lane.queue, draft.batch)
             lane.draft = draft
         return not draft.closed or index < draft.end()[0]
+
+
+def _is_immutable(header: tuple[str, Any]) -> bool:
+    return type(header) is tuple and type(header[1]) is bytes
 
 
 _APPENDS = (Intake.append.__code__, Intake.append_many.__code__)

@@ -55,7 +55,7 @@ _SLOW_QUERY = "# Time: "
 _ANY_SIGN = re.compile(
     "|".join(
         (
-            r"[\s\x1b]|[\w$.]{1,200}?(?:Exception|Error|Throwable)|Exception|Throwable",
+            r"[\s\x1b]|[\w$.]*(?:Exception|Error|Throwable)",
             *(sign.pattern for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE)),
             *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY)),
         )

@@ -240,6 +240,8 @@ class RotatedLog:
             is_recent = context.follow and abs(now_s - file.status.st_mtime) < _ROTATION_S
             if is_recent and content.is_compressed and content.is_corrupt():
                 return False  # It is still being written.
+            if self._is_copy_of_deleted(content):
+                return True  # It gets the position when the deleted file is closed.
             for source in sorted(missing, key=lambda source: -source.marks[-1].offset):
                 if marks := self._marks_in(source, file, content):
                     self._attach(source, file, marks)
@@ -280,7 +282,24 @@ class RotatedLog:
         if found and found[-1] == marks[-1]:
             return marks
         # With copytruncate, the lines that were read just before the truncation are in no copy.
-        return found if was_rotated and not content.read(marks[-1].offset - 1, 1) else []
+        is_shorter = not content.read(marks[-1].offset - 1, 1)
+        return found if was_rotated and is_shorter and not self._any_file_has(marks[-1]) else []
+
+    def _any_file_has(self, mark: Mark) -> bool:
+        for file in self._files:
+            if id_of(file.status) not in self._context.claimed and self._match_of(file):
+                with suppress(OSError), closing(Content(file.path)) as content:
+                    if content.has(mark):
+                        return True
+        return False
+
+    def _is_copy_of_deleted(self, content: Content) -> bool:
+        return content.is_compressed and any(
+            source.content
+            and not source.content.status().st_nlink
+            and content.is_start_of(source.content)
+            for source in self._readable()
+        )
 
     def _original_of(self, file: File, content: Content) -> str | None:
         """Return the path of a file that is sent, and of which this one is a copy or its start."""
@@ -292,11 +311,7 @@ class RotatedLog:
                     if content.read(0, 1) and content.is_start_of(original):
                         return other.path
         for source in self._readable():
-            held = source.content
-            if held and content.is_compressed and not held.status().st_nlink:
-                if content.is_start_of(held):
-                    return f"the deleted {source.position.path}"
-            elif source.position.path == self._live_path:
+            if source.position.path == self._live_path:
                 with self._using(source):
                     source.verify()  # It may have been truncated since the listing.
         if self.is_stale:

@@ -1,0 +1,388 @@
+"""Real files are written, rotated and shipped, with a simulated clock and cluster."""
+
+import gzip
+import io
+import os
+import random
+import shutil
+import sqlite3
+from collections import Counter
+from contextlib import closing
+from datetime import UTC
+from pathlib import Path
+
+import pytest
+
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.output import Output
+from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.report import Report
+from millstream_server.cli.ship.files.store import PositionStore
+from millstream_server.cli.ship.files.tracker import Tracker
+from millstream_server.cli.ship.options import ShipOptions
+
+BANNER = ["#Fields: " + "name " * 300]
+TIMED = [f"2026-01-05T08:00:{second:02}Z INFO {'text ' * 20}" for second in range(60)]
+
+
+class Machine:
+    """A folder of logs, a shipper that can crash, and the sink of that shipper."""
+
+    record_bytes_max = 1 << 20
+
+    def __init__(self, root):
+        self.folder, self.state = root.resolve() / "shop", root / "state"
+        self.folder.mkdir()
+        self.now_s = 1_800_000_000.0
+        self.stored, self.pending, self.tracker = [], [], None
+        self.stderr = io.StringIO()
+
+    @property
+    def messages(self):
+        return self.stderr.getvalue()
+
+    def send(self, key, headers, entries, done):
+        self.pending.append(([entry.value.decode() for entry in entries], done))
+
+    def acknowledge(self, count=None):
+        for values, done in self.pending[:count]:
+            self.stored += values
+            done()
+        del self.pending[:count]
+
+    def start(self, pattern="*.log", *, follow=True, again=False, descriptors=100, topic="logs"):
+        self.crash()
+        self.report = Report(Output(stderr=self.stderr, quiet=True))
+        options = ShipOptions(topic, None, "web-1", UTC, self.state)
+        patterns = [str(self.folder / pattern)]
+        self.context = Context(options, patterns, follow, again, self, self.report, descriptors)
+        self.store = PositionStore(self.state, topic)
+        self.tracker = Tracker(self.context, self.store)
+
+    def crash(self):
+        if self.tracker:
+            self.tracker.close()
+            self.store.close()
+        self.pending, self.tracker = [], None
+
+    def poll(self, *pauses_s):
+        for pause_s in pauses_s or (0.25, 2, 2):
+            self.now_s += pause_s
+            self.tracker.scan(self.now_s)
+            while self.tracker.read(self.now_s):
+                pass
+            self.acknowledge()
+        self.tracker.save()
+
+    def run(self, pattern="*.log", **options):
+        """Ship once, and return the new lines."""
+        before = len(self.stored)
+        self.start(pattern, follow=False, **options)
+        self.poll(0.25)
+        self.tracker.flush()
+        self.tracker.save()
+        self.crash()
+        return self.stored[before:]
+
+    def write(self, lines, name="app.log", mode="ab"):
+        data = lines if isinstance(lines, bytes) else "".join(f"{x}\n" for x in lines).encode()
+        with open(self.folder / name, mode) as file:
+            file.write(data)
+        self.now_s += 0.01
+        os.utime(self.folder / name, (self.now_s, self.now_s))
+
+    def rotation(self, method, compress):
+        """Rotate as logrotate does, and yield between the steps."""
+        live, first = self.folder / "app.log", self.folder / "app.log.1"
+        numbered = {int(path.name.split(".")[2]): path for path in self.folder.glob("app.log.*")}
+        for number, path in sorted(numbered.items(), reverse=True):
+            path.rename(path.with_name(path.name.replace(str(number), str(number + 1))))
+        yield
+        if method == "rename":
+            live.rename(first)
+            yield
+        else:
+            yield from self._write_slowly(live.read_bytes(), first.name)
+        self.write(b"", mode="wb")
+        yield
+        if compress:
+            yield from self._write_slowly(gzip.compress(first.read_bytes()), "app.log.1.gz")
+            shutil.copystat(first, f"{first}.gz")
+            first.unlink()
+
+    def rotate(self, method="rename", compress=False):
+        list(self.rotation(method, compress))
+
+    def _write_slowly(self, data, name):
+        for half in (data[: len(data) // 2], data[len(data) // 2 :]):
+            self.write(half, name)
+            yield
+
+
+@pytest.fixture
+def machine(tmp_path):
+    machine = Machine(tmp_path)
+    yield machine
+    machine.crash()
+
+
+@pytest.mark.parametrize("pattern", ["app.log", "app.log*"])
+@pytest.mark.parametrize("is_down", [False, True])
+@pytest.mark.parametrize("compress", [False, True])
+@pytest.mark.parametrize("method", ["rename", "copytruncate"])
+def test_two_rotations_send_each_line_once_and_in_order(
+    machine, method, compress, is_down, pattern
+):
+    machine.write(["a"])
+    machine.start(pattern)
+    machine.poll()
+    if is_down:
+        machine.crash()
+    for line in "bc":
+        machine.write([line])
+        machine.rotate(method, compress)
+    machine.write(["d"])
+    if is_down:
+        machine.start(pattern)
+    machine.poll(0.25, 2, 20, 20)
+    assert machine.stored == list("abcd")
+    assert machine.run(pattern) == []
+    assert machine.messages == ""
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", 40))))
+def test_random_writes_rotations_and_crashes_lose_nothing(machine, seed):
+    chance = random.Random(seed)
+    crashes, has_banner = chance.random() < 0.6, chance.random() < 0.3
+    prefix = chance.choice(["", "2026-01-05T08:00:00Z INFO "])
+    pattern, descriptors = chance.choice(["*.log", "app.log*"]), chance.choice([0, 100])
+    written = []
+
+    def work():
+        for _ in range(chance.choice([0, 0, 1, 3, 8])):
+            step = chance.random()
+            if step < 0.3:
+                machine.tracker.scan(machine.now_s)
+            elif step < 0.65:
+                machine.tracker.read(machine.now_s)
+            elif step < 0.85:
+                machine.acknowledge(chance.randint(1, 4))
+            elif step < 0.93:
+                machine.tracker.save()
+            elif crashes:
+                machine.start(pattern, descriptors=descriptors)
+
+    machine.write(BANNER * has_banner)
+    machine.start(pattern, descriptors=descriptors)
+    machine.poll(0)
+    for _ in range(30):
+        if chance.random() < 0.25:
+            for _ in machine.rotation(chance.choice(["rename", "copy"]), chance.random() < 0.5):
+                work()
+            machine.write(BANNER * has_banner)
+        else:
+            numbers = range(len(written), len(written) + chance.choice([1, 2, 60]))
+            lines = [f"{prefix}line {number}." for number in numbers]
+            written += lines
+            data = "".join(f"{line}\n" for line in lines).encode()
+            middle = chance.randrange(len(data))
+            machine.write(data[:middle])
+            work()
+            machine.write(data[middle:])
+        machine.now_s += chance.choice([0, 0, 1, 15])
+        work()
+    machine.poll(1, 20, 20, 20)
+    stored = [line for line in machine.stored if line not in BANNER]
+    assert set(stored) == set(written)
+    if not crashes:
+        assert Counter(stored) == Counter(written)
+    assert machine.run(pattern) == []
+    assert machine.messages == ""
+
+
+def test_rotated_files_are_sent_oldest_first_and_only_if_they_match(machine):
+    for line in TIMED[:12]:
+        machine.write([line])
+        machine.rotate(compress=True)
+    machine.write(["new"])
+    assert machine.run() == ["new"]
+    assert machine.run("*") == TIMED[:12]
+
+
+def test_positions_are_kept_for_each_topic_and_again_ignores_them(machine):
+    machine.write(["a"])
+    assert [machine.run(), machine.run()] == [["a"], []]
+    assert machine.run(topic="other") == machine.run(again=True) == ["a"]
+
+
+@pytest.mark.parametrize("lines", [["ok"], BANNER, TIMED], ids=["short", "banner", "timed"])
+def test_different_files_with_equal_content_are_all_sent(machine, lines):
+    for name in ("a.log", "b.log", "job-2026-01-05.log", "job-2026-01-06.log"):
+        machine.write(lines, name)
+        assert machine.run() == lines
+
+
+def test_a_new_file_does_not_inherit_the_position_of_a_deleted_one(machine):
+    for name in ("a.log", "b.log", "job-2026-01-05.log", "job-2026-01-06.log"):
+        machine.write(["ok"], name)
+        assert machine.run() == ["ok"]
+        (machine.folder / name).unlink()
+
+
+def test_moved_and_linked_files_are_not_sent_again(machine):
+    machine.write(TIMED[:5])
+    (machine.folder / "link.log").symlink_to("app.log")
+    assert machine.run() == TIMED[:5]
+    (machine.folder / "app.log").rename(machine.folder / "saved.txt")
+    machine.write(TIMED[5:6], "saved.txt")
+    assert machine.run() == TIMED[5:6]
+    (machine.folder / "saved.txt").unlink()
+    machine.write(gzip.compress("\n".join(TIMED).encode()), "archive.gz")
+    assert machine.run("archive.gz") == TIMED[6:]
+
+
+def test_a_renamed_file_is_followed_while_its_writer_keeps_it_open(machine):
+    machine.write(["a"])
+    machine.start()
+    machine.poll()
+    machine.rotate()
+    machine.poll(3600)
+    machine.write(["late"], "app.log.1")
+    machine.poll()
+    assert machine.stored == ["a", "late"]
+
+
+def test_a_file_that_is_deleted_during_an_outage_is_finished_and_closed(machine):
+    machine.write(["a"])
+    machine.start()
+    machine.tracker.scan(machine.now_s)
+    machine.write(["b"])
+    (machine.folder / "app.log").unlink()
+    machine.poll(3600, 20, 20, 20, 2 * 86_400)
+    assert (machine.stored, machine.messages) == (["a", "b"], "")
+    assert machine.context.spare_descriptors == 100
+    assert machine.store.load_all() == {}
+
+
+def test_lines_between_copy_and_truncation_do_not_duplicate_the_copy(machine):
+    machine.write(TIMED[:50])
+    machine.start()
+    machine.poll()
+    machine.write(TIMED[:50], "app.log.1")
+    machine.write(TIMED[50:55])
+    machine.poll()
+    machine.write(TIMED[55:], mode="wb")
+    machine.poll()
+    assert (machine.stored, machine.messages) == (TIMED, "")
+
+
+def test_each_truncation_without_a_copy_is_reported(machine):
+    machine.start()
+    for line in "abc":
+        machine.write([line], mode="wb")
+        machine.poll()
+    assert machine.stored == list("abc")
+    assert machine.messages.count("possible gap") == 2
+
+
+def test_unacknowledged_lines_of_a_deleted_file_are_reported_once(machine):
+    machine.write(["a"])
+    machine.start()
+    machine.tracker.scan(machine.now_s)
+    machine.tracker.read(machine.now_s)
+    machine.tracker.save()
+    machine.crash()
+    (machine.folder / "app.log").unlink()
+    machine.start()
+    machine.poll(0.25)  # This run crashes before it reports the gap.
+    assert machine.run() == []
+    assert machine.report.has_failed
+    machine.run()
+    assert machine.messages.count("the lines after byte 0 are lost") == 1
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
+def test_an_unfinished_line_is_sent_again_only_if_it_grows(machine, encoding):
+    steps = {"\ufeffa\nhal": ["a", "hal"], "": [], "f\nb": ["half", "b"], "\nc\n": ["c"]}
+    for text, expected in steps.items():
+        machine.write(text.encode(encoding))
+        assert machine.run() == expected
+
+
+def test_following_waits_a_while_for_the_end_of_a_line(machine):
+    machine.start()
+    for data in (b"hal", b"f\nlast"):
+        machine.write(data)
+        machine.poll()
+    assert machine.stored == ["half"]
+    machine.poll(20)
+    assert machine.stored == ["half", "last"]
+
+
+def test_zeros_from_truncation_and_preallocation_are_not_text(machine):
+    machine.write(bytes(3_000_000) + b"after the hole\n", "hole.log")
+    assert machine.run() == ["after the hole"]
+    for text in (b"first\n", b"first\nsecond\n"):
+        machine.write(text.ljust(600_000, b"\0"), mode="wb")
+        assert machine.run() == [text.decode().split()[-1]]
+    assert machine.messages == ""
+
+
+def test_binary_and_incomplete_files_are_reported_and_the_rest_is_sent(machine):
+    packed = gzip.compress("".join(f"{line}\n" for line in TIMED).encode(), 0)
+    machine.write(packed[:3000], "cut.gz")
+    machine.write(random.Random(1).randbytes(5000), "core")
+    assert machine.run("*")[:20] == TIMED[:20]
+    assert "core, because it is binary" in machine.messages
+    assert "cut.gz: the gzip data is incomplete" in machine.messages
+    machine.run("*")
+    assert machine.report.has_failed
+    machine.write(packed[3000:], "cut.gz")
+    machine.run("*")
+    assert [line for line in machine.stored if line in TIMED] == TIMED
+
+
+@pytest.mark.skipif(os.geteuid() == 0, reason="root can read everything")
+def test_unreadable_files_and_folders_are_reported_and_retried(machine):
+    (machine.folder / "private").mkdir()
+    machine.write(["a"])
+    machine.write(["b"], "private/b.log")
+    machine.start("**/*.log")
+    for mode in (0, 0o700):
+        for name in ("app.log", "private"):
+            (machine.folder / name).chmod(mode)
+        machine.poll()
+    assert sorted(machine.stored) == ["a", "b"]
+    assert machine.messages.count("Permission denied") == 2
+
+
+def test_there_may_be_more_files_than_descriptors(machine):
+    for number in range(1000):
+        machine.write([number], f"worker-{number}.log")
+    machine.start(descriptors=10)
+    machine.poll()
+    assert sorted(map(int, machine.stored)) == list(range(1000))
+    assert machine.context.spare_descriptors == 0
+
+
+def test_positions_of_format_1_are_resumed(machine):
+    shutil.copytree(Path(__file__).with_name("positions_v1"), machine.state)
+    with closing(sqlite3.connect(machine.state / "positions.db")) as database, database:
+        database.execute(
+            "UPDATE logs SET path = ?, state = replace(state, '/srv/shop', ?)",
+            (bytes(machine.folder / "app.log"), str(machine.folder)),
+        )
+    machine.write(gzip.compress("".join(f"{x}\n" for x in TIMED[:20]).encode()), "app.log.1.gz")
+    machine.write(TIMED[20:])
+    assert machine.run() == TIMED[40:]
+
+
+def test_newer_and_corrupt_positions_get_a_clear_error(machine):
+    machine.run()
+    with closing(sqlite3.connect(machine.state / "positions.db")) as database:
+        database.execute("PRAGMA user_version = 2")
+    with pytest.raises(CommandError, match="newer Millstream"):
+        machine.run()
+    (machine.state / "positions.db").write_text("nonsense" * 100)
+    with pytest.raises(CommandError, match="delete it"):
+        machine.run()
