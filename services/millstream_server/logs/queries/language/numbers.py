@@ -42,4 +42,5 @@ def scientific_parts(plain: str) -> list[str]:
         return [mantissa] if len(rest) > 1 else [f"{mantissa}e", f"{mantissa}0"]
     # The digit or a zero comes before the exponent, which may have a sign and leading zeros.
     negative = [f"e-{-exponent}", "e-0"] if exponent <= 0 else []
-    return negative + ([f"{first}e{exponent}", f"0e{exponent}", "e+"] if exponent >= 0 else [])
+    unsigned = [f"{end}e{exponent}" for end in (first, ".0", "00")]
+    return [*negative, *unsigned, "e+"] if exponent >= 0 else negative

@@ -8,9 +8,12 @@ Finding the first disguise within a needle is enough, and the byte before that o
 import json
 import re
 from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from itertools import pairwise, product
 from string import ascii_lowercase, digits
 from typing import NamedTuple
+
+import stringzilla
 
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
 from millstream_server.logs.line.layers import BYTES_KEY
@@ -29,6 +32,11 @@ _FOLDED_LENGTH_MAX = 3
 # The byte after a disguise. The group is empty if another disguise may follow.
 _NEXT = rb"((?:(?!\\{1,64}+[^nrt\"])[^#\x1b\x80-\xff])?)"
 _COLOUR = COLOUR.pattern.replace(r"\x1b", r"\x1b|\\u001[bB]").encode()
+# An escaped code after a backslash is in nested JSON, where removing it would leave that backslash.
+_USUAL_COLOURS = {
+    b"\x1b[": re.compile(rb"\x1b\[[0-9;]{0,32}m"),
+    b"\\u001b[": re.compile(rb"\\u001b\[(?<!\\.{7})[0-9;]{0,32}m"),
+}
 # A disguise may itself be disguised, by an escape of these bytes or a colour code between these.
 _IN_DISGUISES = f"{ascii_lowercase}{digits}\\#".encode()
 _PAIRS_IN_DISGUISES = {
@@ -36,6 +44,12 @@ _PAIRS_IN_DISGUISES = {
     *pairwise(b"#0"),
     *pairwise(BYTES_KEY.lower().encode()),
 }
+# Every disguise has one of these bytes. Many logs have them only in the binary parts of batches.
+_TELLTALES = bytes({*b"\\\x1b#[", *(character.encode()[0] for character in FOLDS_TO_ASCII)})
+_EXCERPT_BYTES = 2048
+_MARGIN_BYTES = 64
+# Excerpts save time only while they make up less than one part in this many.
+_EXCERPTED_PARTS = 6
 
 
 def spellings_of(character: str) -> tuple[bytes, bytes]:
@@ -47,9 +61,24 @@ def _colour_pattern(start: bytes) -> re.Pattern[bytes]:
     """The groups are the bytes before and after consecutive colour codes. The pattern begins with
     a literal, which is the only thing that ``re`` finds quickly."""
     return re.compile(
-        rb"%b(?<=(.)(?=(?:%b){0,8}+%b).{%d})" % (re.escape(start), _COLOUR, _NEXT, len(start)),
+        rb"%b(?=[bB]?[\[(\\#\x1b])(?<=(.)(?=(?:%b){0,8}+%b).{%d})"
+        % (re.escape(start), _COLOUR, _NEXT, len(start)),
         re.DOTALL,
     )
+
+
+def _excerpts(data: Data) -> bytes | None:
+    """Return the parts of the data around its telltale bytes, or None if there are many."""
+    excerpts: list[Data] = []
+    end = 0
+    while (at := stringzilla.find_first_of(data, _TELLTALES, end)) >= 0:
+        start, end = max(0, at - _MARGIN_BYTES), at + _EXCERPT_BYTES
+        excerpts.append(data[start : end + _MARGIN_BYTES])
+        # Any amount of white space may separate an array from its key.
+        is_blank = start and not bytes(data[at - _MARGIN_BYTES // 2 : at]).strip(b" \t\r\n:")
+        if is_blank or len(excerpts) * _EXCERPT_BYTES * _EXCERPTED_PARTS > len(data):
+            return None
+    return b"\x80".join(excerpts)  # This byte may be a disguise, so it fits every needle.
 
 
 class _Probe(NamedTuple):
@@ -103,6 +132,29 @@ class Disguises:
 
     def positions_in(self, data: Data, lowered: bytes) -> list[int]:
         """Return the positions of the disguises."""
+        excerpts = _excerpts(data)
+        if excerpts is not None and not self._positions(excerpts, lower(excerpts)):
+            return []
+        if excerpts is None and self._has_only_harmless_colours(data):
+            return []
+        return self._positions(data, lowered)
+
+    def _has_only_harmless_colours(self, data: Data) -> bool:
+        """True if the data has many colour codes, and removing them reveals neither a needle nor
+        a disguise. This is several times faster than looking at each code."""
+        for start, pattern in _USUAL_COLOURS.items():
+            if not self._is_any and stringzilla.count(data, start) > _PLACES_MAX:
+                pieces = pattern.split(data)
+                plain = b"".join(pieces)
+                lowered = lower(plain)
+                joined, apart = zero_digits(lowered), _compared(b"\0".join(pieces))
+                count = partial(stringzilla.count, allowoverlap=True)
+                return all(
+                    count(joined, needle) == count(apart, needle) for needle in self._needles
+                ) and not self._positions(plain, lowered)
+        return False
+
+    def _positions(self, data: Data, lowered: bytes) -> list[int]:
         positions = [position for probe in self._probes for position in probe.anywhere(data)]
         places = occurrences(lowered, ESCAPE, _PLACES_MAX)
         for probe in self._escape_probes if places != [] else ():

@@ -48,6 +48,8 @@ def test_every_set_of_needles_finds_a_line_that_matches(row, monkeypatch):
         # Rare and frequent disguises and marks are found in different ways.
         monkeypatch.setattr(disguises, "_PLACES_MAX", random.choice((0, 999)))
         monkeypatch.setattr(needles, "_DENSE_MARK_BYTES", random.choice((1, 9999)))
+        monkeypatch.setattr(disguises, "_EXCERPT_BYTES", random.choice((1, 50)))
+        monkeypatch.setattr(disguises, "_EXCERPTED_PARTS", random.choice((0, 999)))
         line = Line("t", None, value, ())
         for text in queries_about(random, line):
             query, prefilters = compiled(text)
@@ -84,7 +86,7 @@ def test_a_scan_finds_the_same_lines_as_parsing_every_line(row, monkeypatch):
         '{"PRIORITY":"6","MESSAGE":"paid"}',
         '10.0.0.7 - - [31/Jan/2026:12:00:00 +0000] "GET /cart HTTP/1.1" 200 512',
         "I0131 12:00:00.123456       7 cart.go:42] paid",
-        "\x1b[32mINFO\x1b[0m paid \x1b[36morder\x1b[0m=Maß.",
+        "\x1b[32mINFO\x1b[0m paid \x1b[36mitem\x1b[0m=Maß.",
     ],
 )
 def test_usual_lines_that_do_not_match_are_not_parsed(query, text):
