@@ -28,7 +28,8 @@ def pasted_json_at(text: str, start: int) -> PastedJson | None:
             leaves = list(_leaves(_JSON.decode(key[1]), value))
         except (ValueError, RecursionError):
             break
-        if not (closing := _END.match(text, at)):
+        closing = _END.match(text, at)
+        if not closing or not all(name.isprintable() for name, _ in leaves):
             break
         values += leaves
         end = closing.end()
