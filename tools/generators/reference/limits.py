@@ -23,7 +23,7 @@ from millstream_server.logs.ingestion.syslog import framing, messages, tcp
 from millstream_server.logs.ingestion.text import upload
 from millstream_server.logs.queries import request, scope, totals
 from millstream_server.logs.queries.language import parser
-from millstream_server.logs.queries.scanning import results
+from millstream_server.logs.queries.scanning import hits
 from millstream_server.node.config import NodeConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.transport import (
@@ -74,7 +74,7 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A query | {parser._QUERY_LENGTH_MAX:,} characters, {parser._TERMS_MAX} terms and {parser._DEPTH_MAX} levels of nesting |
 | Regular expressions in a query | {parser._PATTERNS_MAX} of {parser._PATTERN_LENGTH_MAX:,} characters each, with {parser._UNICODE_CLASSES_MAX} Unicode classes in total |
 | Topics | {scope.ENTRIES_MAX:,} names, of which {scope._PATTERNS_MAX} may be patterns |
-| A hit | {results._HIT_MIB_MAX} MiB |
+| A hit | {hits._HIT_MIB_MAX} MiB |
 | Nesting of a JSON line | {deep_json.DEPTH_MAX:,} levels. A deeper line is searched as text. |
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
 

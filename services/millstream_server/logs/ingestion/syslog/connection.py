@@ -27,8 +27,11 @@ from millstream_server.runtime.transport.certificate_expiry import EXPIRED, Cert
 from millstream_server.runtime.transport.connection_limiter import ConnectionLimiter
 from millstream_server.runtime.transport.listener import HANDSHAKE_S, TlsContext, failure_reason
 from millstream_server.runtime.transport.peers import address_of
+from millstream_server.runtime.transport.time_budget import TimeBudget
 
 _READ_BYTES = 64 * 1024
+# An overloaded node leaves more input in the sockets, so that many senders need little memory.
+_OVERLOADED_READ_BYTES = 16 * 1024
 _KEEPALIVE_IDLE_S, _KEEPALIVE_INTERVAL_S, _KEEPALIVE_PROBES = 60, 10, 6
 
 
@@ -38,6 +41,7 @@ class Connection(asyncio.BufferedProtocol):
     def __init__(
         self,
         intake: Intake,
+        budget: TimeBudget,
         tls: TlsContext | None,
         handshakes: ConnectionLimiter,
         on_made: Callable[["Connection"], None],
@@ -48,10 +52,11 @@ class Connection(asyncio.BufferedProtocol):
         self._handshake: asyncio.TimerHandle | None = None
         self._has_announced_close = False
         self._intake = intake
+        self._budget = budget
         self._on_made = on_made
         self._on_refused = on_refused
         self._loop = asyncio.get_running_loop()
-        self._buffer = shared_buffer(self._loop)[:_READ_BYTES]
+        self._buffer = shared_buffer(self._loop)
         self._framer = Framer()
         self._transport: asyncio.Transport
         self._peer = ""
@@ -79,7 +84,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
-        return self._buffer
+        return self._buffer[: self._read_bytes]
+
+    @property
+    def _read_bytes(self) -> int:
+        return _OVERLOADED_READ_BYTES if self._budget.behind else _READ_BYTES
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
@@ -91,7 +100,7 @@ class Connection(asyncio.BufferedProtocol):
             self._decrypt(self._tls, self._buffer[:nbytes])
         self._arrival_ms, self._idle_since_s = self._intake.now_ms(), None
         self._arrived.set()
-        if self._framer.buffered_bytes >= _READ_BYTES and not self._has_ended:
+        if self._framer.buffered_bytes >= self._read_bytes and not self._has_ended:
             self._is_paused = True
             self._transport.pause_reading()
 

@@ -49,6 +49,7 @@ class TcpPort:
             partial(
                 Connection,
                 intake,
+                self._budget,
                 self._tls,
                 self._handshakes,
                 partial(self._admit, intake),
