@@ -52,8 +52,14 @@ SAMPLES = {
     "Zookeeper": Columns("Date Time", "%Y-%m-%d %H:%M:%S,%f"),
 }
 _USUAL_NAMES = {
-    **{"V": "TRACE", "D": "DEBUG", "I": "INFO", "W": "WARNING", "E": "ERROR"},
-    **{"WARN": "WARNING", "SEVERE": "ERROR", "FATAL": "CRITICAL"},
+    "V": "TRACE",
+    "D": "DEBUG",
+    "I": "INFO",
+    "W": "WARNING",
+    "E": "ERROR",
+    "WARN": "WARNING",
+    "SEVERE": "ERROR",
+    "FATAL": "CRITICAL",
 }
 
 
