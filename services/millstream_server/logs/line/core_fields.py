@@ -10,6 +10,7 @@ import msgspec
 from millstream.v1 import search_service_pb2 as pb
 from millstream_server.logs.line.fields import (
     NESTED,
+    ZERO_IDS,
     Field,
     Fields,
     Line,
@@ -104,6 +105,9 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
         core["standard_level"] = LEVELS[rank][0].upper()
     if request_id := _REQUEST_ID.first_text(line):
         core[_REQUEST_ID.name] = _text(request_id)
+    for name, zeros in ZERO_IDS.items():
+        if core.get(name) == zeros:
+            del core[name]
     other = remaining[0]
     for fields in remaining[1:]:
         other |= {name: value for name, value in fields.items() if name not in other}

@@ -21,6 +21,8 @@ from millstream_server.logs.line.text import visible_text
 
 #: The objects whose fields are also found by their bare names.
 NESTED = ("attributes", "extra")
+#: In W3C Trace Context, these values mean that there is no trace.
+ZERO_IDS = {"trace_id": "0" * 32, "span_id": "0" * 16}
 _HEADERS = "headers."
 _KEY = "key"
 _TOPIC = "@topic"
@@ -273,7 +275,8 @@ class Field:
         """True if the field has a value other than null."""
         if self.name == MESSAGE and (line.json is None or line.json.inner is not None):
             return True
-        return any(value is not None for value, _ in self._locate(line, every_reading=True))
+        absent = (None, ZERO_IDS.get(self.name))
+        return any(value not in absent for value, _ in self._locate(line, every_reading=True))
 
 
 def as_text(value: str | int | None) -> str:

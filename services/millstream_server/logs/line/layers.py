@@ -64,6 +64,8 @@ def layers_from(outermost: Layer | None) -> list[Layer]:
             break
         text = visible_text(layer.inner)
         outer, layer = layer, recognize(text)
+        if layer is None and outer.format.is_wrapper and outer.rank is None:
+            layer = _after_time(outer, text)
         if layer and layer.format.is_wrapper and not _may_hold(outer, layer):
             break
         if layer and layer.inner == text:  # The format only describes its text.
@@ -77,6 +79,15 @@ def by_precedence(layers: list[Layer]) -> list[Layer]:
         return layers
     wrappers = [layer for layer in reversed(layers) if layer.format.is_wrapper]
     return [layer for layer in layers if not layer.format.is_wrapper] + wrappers
+
+
+def _after_time(wrapper: Layer, text: str) -> Layer | None:
+    """Find the level in a text such as ``[main] ERROR no stock``, whose time is in its wrapper."""
+    if type(time := wrapper.fields.get("time")) is not str:
+        return None
+    layer = _text_layer(f"{time} | {text}", only_wrappers=False)
+    level = layer.fields.get("level") if layer else None
+    return Layer(layer.format, {"level": level}, text) if layer and level else None
 
 
 def _may_hold(outer: Layer, wrapper: Layer) -> bool:

@@ -102,3 +102,9 @@ def test_a_message_that_names_another_level_is_shown_as_it_was_written():
     message = '{"level":"error","msg":"no stock"}'
     assert interpret(line_of({"level": "INFO", "message": message})).message == message
     assert interpret(line_of({"level": "ERROR", "message": message})).message == "no stock"
+
+
+def test_ids_of_zeros_are_not_a_trace():
+    line = line_of({"trace_id": "0" * 32, "span_id": "0" * 16})
+    assert core_of(line) == {}
+    assert not parse_query("trace_id=* OR span_id=*").matches(line)
