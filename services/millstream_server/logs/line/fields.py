@@ -24,6 +24,8 @@ NESTED = ("attributes", "extra")
 #: In W3C Trace Context, these values mean that there is no trace.
 ZERO_IDS = {"trace_id": "0" * 32, "span_id": "0" * 16}
 _HEADERS = "headers."
+# Collectors set these headers for the lines that do not have such a field.
+_DEFAULTS = ("service", "host", "file")
 _KEY = "key"
 _TOPIC = "@topic"
 _FIELDS_AND_MARKS = [(set(row.groups.values()), row.mark) for row in TEXT_FORMATS]
@@ -162,6 +164,7 @@ class Field:
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
         self._headers = {name.removeprefix(_HEADERS) for name in self.names}
+        self._headers_beside_value = () if name in _DEFAULTS else (name.removeprefix(_HEADERS),)
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
     @property
@@ -204,13 +207,14 @@ class Field:
                 break
         return found
 
-    def locate_in_envelope(self, line: Line) -> list[Located]:
+    def locate_in_envelope(self, line: Line, *, has_own_value: bool = False) -> list[Located]:
         """Return the field's values in the record's key and headers."""
         found: list[Located] = []
         if self.name == _KEY and line.key is not None:
             found.append((_decoded(line.key), ()))
+        wanted = self._headers_beside_value if has_own_value else self._headers
         for header, value in line.headers:
-            if header in self._headers and value is not None:
+            if header in wanted and value is not None:
                 found.append((_decoded(value), ()))
         return found
 
@@ -240,14 +244,16 @@ class Field:
                 found += values
                 if values and layer.format is LOGFMT and not every_reading:
                     is_named = False  # These are the exact values of the same pairs.
+        envelope: list[Located] = []
+        if line.headers or line.key is not None:
+            # A pair in a sentence, such as "connecting to host=db", does not override a header.
+            envelope = self.locate_in_envelope(line, has_own_value=_has_value(found))
         if is_named:
             pairs, readings = line.pairs()
             found += self.locate_in(pairs)
             if readings and (every_reading or not found):
                 found += self.locate_in(readings)
-        return (
-            found + self.locate_in_envelope(line) if line.headers or line.key is not None else found
-        )
+        return found + envelope
 
     def first_text(self, line: Line) -> str | None:
         """Return the field's first value other than null."""

@@ -85,7 +85,7 @@ def _after_time(wrapper: Layer, text: str) -> Layer | None:
     """Find the level in a text such as ``[main] ERROR no stock``, whose time is in its wrapper."""
     if type(time := wrapper.fields.get("time")) is not str:
         return None
-    layer = _text_layer(f"{time} | {text}", only_wrappers=False)
+    layer = _text_layer(f"[{time}] {text}", only_wrappers=False)
     level = layer.fields.get("level") if layer else None
     return Layer(layer.format, {"level": level}, text) if layer and level else None
 

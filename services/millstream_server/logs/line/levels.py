@@ -29,8 +29,6 @@ CODED_LEVELS = {
     for row in JSON_FORMATS
     for key, levels in row.numbers.items()
 }
-SEVERITY_NUMBER = "severity_number"
-SEVERITY_RANKS = CODED_LEVELS[SEVERITY_NUMBER]
 _DEFAULTS = [(row, RANKS[row.default_level]) for row in JSON_FORMATS if row.default_level]
 
 

@@ -252,7 +252,8 @@ FORMATS: tuple[Format, ...] = (
         is_wrapper=True,
         mark=" |",
         pattern=rf"(?=[\w.-]++ ++\|)(?!{_LEVEL} )"
-        r"(?P<container>(?P<service>[a-zA-Z][\w.-]{0,127}?)(?:[-_]\d{1,4})?) ++\|(?: |\Z)",
+        r"(?P<container>(?P<service>[a-zA-Z][\w.-]{0,127}?)[-_]\d{1,4}|[a-zA-Z][\w.-]*+)"
+        r" ++\|(?: |\Z)",
         samples=(Sample("cart-1  | no stock", None, {**_MESSAGE, "service": "cart"}),),
     ),
     TextFormat(
@@ -278,6 +279,8 @@ FORMATS: tuple[Format, ...] = (
         is_wrapper=True,
         pattern=r"(?:<(?P<priority>\d{1,3})>)?"
         rf"(?:(?P<time>(?P<_bsd>[A-Z][a-z]{{2}}  ?\d\d? \d\d:\d\d:\d\d(?:\.\d{{1,9}})?)|{_ISO}) "
+        # Daemons write offsets. Without this, "...00Z request failed: ..." would name a host.
+        r"(?(priority)|(?:(?<!Z )|(?=\S++ [^\s\[]++\[\d++\]:)))"
         rf"(?!{_LEVEL}[ :])(?:(?P<host>\w[\w.:-]*+)(?<!:) ++(?!{_UPPER})|(?(priority)|(?!)))"
         r"|(?(priority)|(?!)))"
         rf"(?:(?!{_LEVEL}:)(?P<service>[\w/(][\w./()@-]*+)(?:\[(?P<pid>\d++)\])?:(?: |\Z)"
@@ -291,7 +294,7 @@ FORMATS: tuple[Format, ...] = (
                 {**_MESSAGE, "host": "web", "service": "cart", "pid": "7"},
             ),
             Sample("<131>Jan 31 12:00:00 cart[7]: no stock", "error", {"service": "cart"}),
-            Sample(f"{_TIME} web cart: no stock", None, {**_CORE, "service": "cart"}),
+            Sample(f"{_TIME} web cart[7]: no stock", None, {**_CORE, "service": "cart"}),
         ),
     ),
     TextFormat(

@@ -74,5 +74,14 @@ def test_a_word_is_found_in_the_value_of_a_header():
     assert parse_query("cart-7d9f NOT k8s").matches(line)
 
 
-def test_a_field_of_the_line_precedes_a_header():
-    assert Field("host").texts(line_of({"hostname": "a"}, [("host", b"b")])) == ["a", "b"]
+def test_a_field_of_the_line_overrides_the_header_of_a_collector():
+    line = line_of({"hostname": "a", "user": "a"}, [("host", b"b"), ("user", b"b")])
+    assert parse_query("host=a host!=b headers.host=b user=a user=b").matches(line)
+
+
+@pytest.mark.parametrize(
+    "text", ["calling service=db host=db", "name | price", "2026-01-31T12:00:00Z request failed: x"]
+)
+def test_a_sentence_does_not_override_the_header_of_a_collector(text):
+    line = line_of(text, [("service", b"cart"), ("host", b"web")])
+    assert parse_query("service=cart host=web").matches(line)
