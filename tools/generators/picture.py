@@ -20,8 +20,8 @@ from millstream_server.local_cluster import ReservedPorts
 
 PICTURE = Path(__file__).resolve().parents[2] / "docs" / "images" / "search.svg"
 SEARCHES = (
-    "search 'logs.*' --since 30m 'level>=error' --count-by service --every 5m",
-    "search 'logs.*' request_id=7f3a",
+    "search @logs --since 30m 'level>=error' --count-by service --every 5m",
+    "search @logs request_id=7f3a",
 )
 _COLUMNS = 110
 _PROGRAM = (sys.executable, "-m", "millstream_server.cli")

@@ -1,4 +1,4 @@
-# Ships the output of all pods to the cluster of deploy/kubernetes. Create the topic first, as docs/logs/shippers.md describes.
+# Ships the output of all pods to the cluster of deploy/kubernetes. See docs/logs/shippers.md.
 #   kubectl apply -k deploy/shippers/otel-collector -n NAMESPACE
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -176,7 +176,7 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
 
 def log_topics(config: NodeConfig) -> LogTopics:
     """The log topics, including those that the node's own receivers write to."""
-    patterns = [*config.log_topics, *patterns_of(config.otlp_logs_topic)]
+    patterns = [*config.log_topics, *patterns_of(config.otlp_logs_topic, config.syslog_topic)]
     # This includes nodes without a syslog port, because the controller creates the topic.
     if config.receives_syslog or "syslog_topic" in config.model_fields_set:
         patterns.append(config.syslog_topic)
