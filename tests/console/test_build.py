@@ -7,6 +7,7 @@ import tomllib
 
 from millstream_server.logs.line.fields import NESTED
 from millstream_server.logs.line.levels import LEVELS
+from millstream_server.logs.line.text import COLOUR
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"
@@ -25,8 +26,8 @@ def test_the_rules_of_the_wheel_include_the_built_files():
     subprocess.run(["git", "ls-files", "--error-unmatch", *FILES], cwd=ROOT, check=True)
 
 
-def test_the_console_completes_the_field_names_and_levels_of_the_broker():
-    tables = {"nested": NESTED, "levels": [names[0] for names in LEVELS]}
+def test_the_console_has_the_colour_codes_field_names_and_levels_of_the_broker():
+    tables = {"colour": COLOUR.pattern, "nested": NESTED, "levels": [names[0] for names in LEVELS]}
     copy = json.loads((SOURCE / "src/logs/model/schema.json").read_text())
     assert copy == json.loads(json.dumps(tables))
 

@@ -42,8 +42,8 @@ STORY = [
     ("shop", "INFO", "cart closed", {"user": "ada", "http": {"status": 200}}),
 ]
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
-CONTROLS = "\x1b[31mred\u202egnp.exe"
-CONTROLS_SHOWN = r"\x1b[31mred\u202egnp.exe"
+CONTROLS = "\x1b]0;title\u202egnp.exe"
+CONTROLS_SHOWN = r"\x1b]0;title\u202egnp.exe"
 
 
 def starting(*texts):

@@ -19,7 +19,7 @@ _DOCS = Path(__file__).resolve().parents[3] / "docs" / "images"
 # The charts of traffic and lag need some history.
 _WARM_UP_S = 60
 _SETTLE_MS = 700
-_ERRORS = "logs?topics=logs.*&q=level>=warning&since=1h"
+_ERRORS = "logs?topics=@logs&q=level>=warning&since=1h"
 
 
 class Look(NamedTuple):
@@ -55,8 +55,8 @@ class Shot(NamedTuple):
 
 
 HEALTHY = (
-    Shot("logs", "logs?topics=logs.*", in_docs="light"),
-    Shot("line", "logs?topics=logs.*&q=timeout", _click("ERROR"), "dark"),
+    Shot("logs", "logs?topics=@logs", in_docs="light"),
+    Shot("line", "logs?topics=@logs&q=timeout", _click("ERROR"), "dark"),
     Shot("trace", "logs?q=request_id=7f3a", _click("ERROR", "Whole trace"), "light"),
     Shot("surroundings", f"{_ERRORS}&view=json", _click("ERROR", "Surrounding lines")),
     Shot("json", f"{_ERRORS}&view=json", _click("ERROR")),

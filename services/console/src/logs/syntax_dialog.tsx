@@ -5,9 +5,12 @@ const EXAMPLES = [
   ['"connection reset"', "contain this phrase"],
   ["service=shop", "have this value in the field"],
   ["service!=shop", "have another value, or lack the field"],
+  ["service in (shop, cart)", "have one of these values"],
   ["path=/orders/*", "match a pattern, where * is any text"],
   ["exception=*", "have the field"],
   ["status>=500", "have a number of at least 500"],
+  ["status=5xx", "have a status from 500 to 599"],
+  ["paid_at>2026-01-31T12:00Z", "have a later time in the field"],
   ["level>=warning", "have this level or a more severe one"],
   ['message~"order \\d+"', "match a regular expression"],
   ["shop timeout", "match both terms"],
@@ -29,9 +32,11 @@ export function SyntaxDialog({ onClose }: { onClose: () => void }) {
         ))}
       </dl>
       <p className="muted">
-        Words and values ignore letter case. Write a nested field as <code>http.method</code>, a
-        header as <code>headers.NAME</code>, the key as <code>key</code> and the topic as{" "}
-        <code>@topic</code>.
+        Fields come from JSON, name=value pairs and common formats, such as those of nginx and
+        syslog. Words and values ignore letter case. Write a nested field as{" "}
+        <code>http.method</code>, a header as <code>headers.NAME</code>, the key as <code>key</code>{" "}
+        and the topic as <code>@topic</code>. In the first box, <code>@logs</code> selects all log
+        topics.
       </p>
     </Dialog>
   );

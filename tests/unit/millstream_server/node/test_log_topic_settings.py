@@ -30,6 +30,7 @@ def test_log_topics_are_created_unless_the_operator_turned_that_off(settings, cr
     ("settings", "included", "excluded"),
     [
         ({}, "logs", "logstash"),
+        ({"syslog.topic": "routers"}, "routers", "orders"),
         ({"log.topics": "audit, app-*"}, "app-shop", "logs"),
         ({"otlp.logs.topic": "otel.{service.name}"}, "otel.shop", "otel"),
         ({"otlp.logs.topic": "{team}.{service.name}"}, "logs.shop", "shop.orders"),

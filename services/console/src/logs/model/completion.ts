@@ -7,6 +7,8 @@ import { canFilter, LOG_TOPICS, nameInQuery, valueInQuery } from "./query";
 import schema from "./schema.json";
 
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
+// An access log shows these only as parts of its message.
+const REQUEST_FIELDS = ["method", "path"];
 const OPTIONS_MAX = 10;
 const NAMES_MAX = 500;
 const VALUES_MAX = 50;
@@ -17,7 +19,9 @@ const TERM_AT_END = /(?:^|[\s(])([\w@./-]*)(?:(=|!=|[<>]=?)([^\s()"']*))?$/;
 
 /** The field names and values that the user's searches have returned. */
 export class Vocabulary {
-  readonly #values = new Map<string, Set<string>>(CORE_FIELDS.map((name) => [name, new Set()]));
+  readonly #values = new Map<string, Set<string>>(
+    [...CORE_FIELDS, ...REQUEST_FIELDS].map((name) => [name, new Set()]),
+  );
 
   learn(lines: readonly Line[]): void {
     for (const line of lines) {

@@ -3,6 +3,7 @@
 import type { SubscribedRecord } from "@millstream/v1/broker_service_pb";
 import type { LogLine } from "@millstream/v1/search_service_pb";
 import { classOf, type LevelClass } from "./levels";
+import schema from "./schema.json";
 
 export interface Field {
   /** The name in a query, such as `http.method` or `headers.host`. */
@@ -21,6 +22,9 @@ export interface Place {
 }
 
 const INEXACT_NUMBER = /[:,[]\s*(-0|-?(\d{16}|\d+[.eE]))/;
+const COLOUR = new RegExp(schema.colour, "g");
+// In a row, these fields would push more useful ones out of sight.
+const MINOR = ["severity_number", "time", "user_agent", "referer", "stream"];
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
@@ -171,8 +175,13 @@ export class Line implements Place {
     return classOf(this.core?.standardLevel ?? this.level);
   }
 
+  /** Plain text loses its colour codes and final line breaks, which queries ignore too. */
   get message(): string {
-    return this.isStructured ? (this.core?.message ?? "") : this.text;
+    if (this.isStructured) return this.core?.message ?? "";
+    const text = this.text.replace(COLOUR, "").replace(/^\ufeff/, "");
+    let end = text.length;
+    while (text[end - 1] === "\n" || text[end - 1] === "\r") end--;
+    return text.slice(0, end);
   }
 
   /** The service, or the topic if the line names none. */
@@ -200,7 +209,8 @@ export class Line implements Place {
     const hidden = this.matches.filter((match) => !shown.includes(match.toLowerCase()));
     const rank = (field: Field) => {
       if (hidden.some((match) => field.value?.includes(match))) return 0;
-      return field.name === "severity_number" ? 2 : 1;
+      if (field.name === "status") return 1;
+      return MINOR.includes(field.name) ? 3 : 2;
     };
     return [...other, ...origin].sort((a, b) => rank(a) - rank(b));
   }

@@ -93,7 +93,7 @@ function Fields({ line }: { line: Line }) {
   if (!line.isStructured) {
     // In a query, the whole text is the message only if the line has no message of its own.
     const isMessage = line.core?.message === undefined;
-    const value = line.value && line.text;
+    const value = line.value && line.message;
     fields.unshift({ name: isMessage ? "message" : "text", value, searchable: isMessage });
   }
   return (
