@@ -125,7 +125,7 @@ class JsonExport:
 
     def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
         """Add a record, a resource or a scope. Returns False if it is invalid."""
-        if text == b"null":
+        if bytes(text[:5]) == b"null":
             return True
         if field.name == _NESTING[-1] and len(text) <= PARSED_BYTES_MAX:
             out += delimited(field.number, bytes(text))
