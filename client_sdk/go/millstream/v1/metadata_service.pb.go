@@ -1400,7 +1400,8 @@ type DescribeTopicsRequest struct {
 	TopicIds [][]byte `protobuf:"bytes,2,rep,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
 	// Required consistency of the read.
 	Consistency *ReadConsistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set.
+	// Create the named topics that do not exist, with the cluster's defaults. This needs auto.create.topics.enable or, for a log topic,
+	// auto.create.log.topics.enable.
 	CreateMissing bool `protobuf:"varint,4,opt,name=create_missing,json=createMissing,proto3" json:"create_missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,6 +27,7 @@ const (
 type SearchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
+	// `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// The query, such as `service=shop level>=error "timed out"`. Empty: every record matches.
 	Query string `protobuf:"bytes,2,opt,name=query,proto3" json:"query,omitempty"`

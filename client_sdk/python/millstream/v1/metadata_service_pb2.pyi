@@ -730,7 +730,9 @@ class DescribeTopicsRequest(_message.Message):
     CONSISTENCY_FIELD_NUMBER: _builtins.int
     CREATE_MISSING_FIELD_NUMBER: _builtins.int
     create_missing: _builtins.bool
-    """Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set."""
+    """Create the named topics that do not exist, with the cluster's defaults. This needs auto.create.topics.enable or, for a log topic,
+    auto.create.log.topics.enable.
+    """
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of topics."""

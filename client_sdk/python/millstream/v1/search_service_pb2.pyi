@@ -67,7 +67,9 @@ class SearchRequest(_message.Message):
     """Set `SearchHit.line`. Leave it off if you need only the records, because it makes each hit larger and slower to return."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics."""
+        """Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
+        `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
+        """
 
     @_builtins.property
     def count(self) -> Global___SearchCounting:

@@ -702,7 +702,8 @@ export type DescribeTopicsRequest = Message<"millstream.v1.DescribeTopicsRequest
   consistency?: ReadConsistency;
 
   /**
-   * Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set.
+   * Create the named topics that do not exist, with the cluster's defaults. This needs auto.create.topics.enable or, for a log topic,
+   * auto.create.log.topics.enable.
    *
    * @generated from field: bool create_missing = 4;
    */

@@ -26,6 +26,7 @@ export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
 export type SearchRequest = Message<"millstream.v1.SearchRequest"> & {
   /**
    * Topic names, or glob patterns with `*`, `?` and `[a-z]`. At least one is required. Patterns do not match internal topics.
+   * `@logs` stands for the patterns of the setting log.topics, and may select no topic. Version 0.3.0 takes it for a topic's name.
    *
    * @generated from field: repeated string topics = 1;
    */
