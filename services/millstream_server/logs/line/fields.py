@@ -5,6 +5,7 @@ from typing import Any
 
 from millstream_server.logs.line.formats.json_object import Repeated, parse_object
 from millstream_server.logs.line.formats.pairs import parse_pairs
+from millstream_server.logs.line.formats.stack_traces import STACK_TRACE_MARKS, stack_trace_in
 from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
 from millstream_server.logs.line.layers import (
     BYTES_KEY,
@@ -28,7 +29,11 @@ _HEADERS = "headers."
 _DEFAULTS = ("service", "host", "file")
 _KEY = "key"
 _TOPIC = "@topic"
-_FIELDS_AND_MARKS = [(set(row.groups.values()), row.mark) for row in TEXT_FORMATS]
+_EXCEPTION = "exception"
+_FIELDS_AND_MARKS = [
+    *((set(row.groups.values()), row.mark) for row in TEXT_FORMATS),
+    *(({_EXCEPTION}, mark) for mark in STACK_TRACE_MARKS),
+]
 _NAME_LENGTH_MAX = 200
 
 #: The keys that lead to a value in a layer's fields. The path is empty for a value from elsewhere
@@ -244,6 +249,8 @@ class Field:
                 found += values
                 if values and layer.format is LOGFMT and not every_reading:
                     is_named = False  # These are the exact values of the same pairs.
+        if self.name == _EXCEPTION and not _has_value(found):
+            found += [(trace, ()) for trace in map(stack_trace_in, line.messages()[:1]) if trace]
         envelope: list[Located] = []
         if line.headers or line.key is not None:
             # A pair in a sentence, such as "connecting to host=db", does not override a header.

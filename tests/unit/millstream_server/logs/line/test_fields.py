@@ -6,6 +6,8 @@ import pytest
 
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.queries.language.parser import parse_query
+from millstream_server.logs.queries.scanning.needles import Prefilter
+from tests.log_formats import WRAPPERS
 
 ACCESS = '::1 - - [31/Jan/2026:12:00:00 +0000] "GET %s HTTP/1.1" 200 1'
 
@@ -85,3 +87,19 @@ def test_a_field_of_the_line_overrides_the_header_of_a_collector():
 def test_a_sentence_does_not_override_the_header_of_a_collector(text):
     line = line_of(text, [("service", b"cart"), ("host", b"web")])
     assert parse_query("service=cart host=web").matches(line)
+
+
+@pytest.mark.parametrize("before", ["", "ERROR no stock\n"])
+@pytest.mark.parametrize(
+    "trace",
+    [
+        'Traceback (most recent call last):\n  File "cart.py", line 3\nKeyError: 7',
+        "shop.NoStock: tea\n\tat Cart.pay(Cart.java:3)",
+        "panic: no stock\n\ngoroutine 1 [running]:\nmain.pay()",
+    ],
+)
+def test_a_stack_trace_in_a_message_is_the_exception(before, trace):
+    prefilter = Prefilter(parse_query("exception=*").required())
+    for wrap in (str, *WRAPPERS.values()):
+        assert Field("exception").texts(line_of(wrap(before + trace))) == [trace]
+        assert prefilter.positions_in(wrap(before + trace).encode()) != []
