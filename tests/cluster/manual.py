@@ -104,6 +104,7 @@ class Terminal:
         self._folder = folder
         self._port = port
         self._kafka_port = port + 1
+        self._syslog_port = port + 2
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         kept = {name: value for name, value in os.environ.items() if "MILLSTREAM" not in name}
         self._environment = {**kept, "PATH": path, "PYTHONUNBUFFERED": "1", **environment}
@@ -170,7 +171,7 @@ class Terminal:
             assert comparable(printed) == comparable(expected), f"{example}\n{printed}"
 
     def _with_syslog_port(self, text: str) -> str:
-        return re.sub(r"(--syslog-port|-P) 5514", rf"\1 {self._port + 2}", text)
+        return re.sub(r"(--syslog-port|-P) 5514", rf"\1 {self._syslog_port}", text)
 
     def _here(self, text: str) -> str:
         text = self._with_syslog_port(text).replace(ADDRESS, f"127.0.0.1:{self._port}")
@@ -218,5 +219,6 @@ class Terminal:
 
     def _printed(self, output: Path) -> str:
         text = output.read_text(errors="replace").replace(f":{self._kafka_port}", ":9093")
+        text = text.replace(f":{self._syslog_port} over", ":5514 over")
         # Hints include the port if it is not the default port.
         return text.replace(f" -b 127.0.0.1:{self._port}", "").replace(f":{self._port}", ":9092")

@@ -8,6 +8,7 @@ import math
 import re
 import resource
 import shutil
+import socket
 import ssl
 import threading
 import time
@@ -20,6 +21,7 @@ import pytest
 import yaml
 
 from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, TopicPartition
+from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
 from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus
@@ -31,7 +33,7 @@ from tests.waiting import wait_until
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
 TRANSACTIONAL_TOPIC = "orders"
-METADATA_ID, COORDINATOR_ID = 1, 4
+METADATA_ID, SYSLOG_BROKER_ID, COORDINATOR_ID = 1, 2, 4
 
 
 class Watched:
@@ -49,6 +51,9 @@ class Watched:
             "jwt.issuer": ISSUER,
             "jwt.audience": AUDIENCE,
         }
+        self.ports = ReservedPorts()
+        self.syslog_port = self.ports.take()
+        syslog = {"syslog.listener": f"127.0.0.1:{self.syslog_port}", "syslog.user": "syslog"}
         self.cluster = LocalCluster.create(
             folder / "cluster",
             metadata=1,
@@ -61,6 +66,7 @@ class Watched:
                     CLUSTER_ID, node_id, days=5 if node_id == COORDINATOR_ID else None
                 )
                 | (jwts if node_id == METADATA_ID else {})
+                | (syslog if node_id == SYSLOG_BROKER_ID else {})
                 for node_id in range(1, 5)
             },
         )
@@ -185,6 +191,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
     disk = cluster.node("broker-2").folder / "data"
     rules = hurried_rules()
     with (
+        watched.ports,
         mounted(disk),
         cluster,
         Prometheus(tmp_path / "prometheus", cluster.plan, rules) as prometheus,
@@ -211,6 +218,9 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
 
         watched.export_malformed_logs()
         seen |= prometheus.wait_firing("OtlpLogsRejected")
+        with socket.create_connection(("127.0.0.1", watched.syslog_port)) as endpoint:
+            endpoint.sendall(b"999999 <14>an oversized message")
+        seen |= prometheus.wait_firing("SyslogDropped")
 
         # Exhaust resources while all nodes are running.
         pid = cluster.pid("coordinator-1")

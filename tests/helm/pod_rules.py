@@ -134,7 +134,7 @@ def _check_ports(objects: Objects, manifests: Manifests) -> None:
             for _, _, target in service.ports:
                 if target not in names:
                     raise CheckError(f"{pod.name} has no port {target} for {service.name}")
-                wanted = {"port": names[target]}
                 for policy in policies:
-                    if not any(wanted in rule["ports"] for rule in policy["ingress"]):
+                    opened = {port["port"] for rule in policy["ingress"] for port in rule["ports"]}
+                    if not opened & {target, names[target]}:
                         raise CheckError(f"the NetworkPolicy closes the port {names[target]}")

@@ -347,7 +347,7 @@ def test_the_syslog_service_reaches_ports_that_only_brokers_open():
     assert targets <= {(port["port"], port.get("protocol")) for port in allowed}
     for name, workload in of_kind(objects, "StatefulSet").items():
         [container] = workload["spec"]["template"]["spec"]["containers"]
-        opened = {(port["name"], port.get("protocol")) for port in container["ports"]}
+        opened = {(port["containerPort"], port.get("protocol")) for port in container["ports"]}
         listens = {"name": "MILLSTREAM_SYSLOG__LISTENER", "value": "0.0.0.0:5514"} in container[
             "env"
         ]

@@ -19,6 +19,7 @@ from millstream.transport.messages import MessageFault, prefix
 from millstream.v1 import security_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.receiver import OtlpReceiver
+from millstream_server.logs.ingestion.text.receiver import TextReceiver
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.runtime.rpc.callers import Caller, Callers, Context, Login
@@ -90,7 +91,8 @@ def check_grpc_port(data: bytes) -> None:
         callers, gate = Callers("test"), _Gate()
         table = CallTable()
         otlp = OtlpReceiver(CollectorRegistry(), table.refused)
-        web = WebFront([_ORIGIN.decode()], _ignore, routes=otlp.routes)
+        lines = TextReceiver(CollectorRegistry())
+        web = WebFront([_ORIGIN.decode()], _ignore, routes=[lines.route, *otlp.routes])
         server = make_server(_ignore, web, TimeBudget(lambda: 0.0, lambda: 0.0), callers, table)
         table.add_server(server, callers)
         table.gate = gate
@@ -98,6 +100,7 @@ def check_grpc_port(data: bytes) -> None:
         health.set("ready", serving=True)
         table.add(HEALTH_SERVICE, health)
         table.add(_SECURITY_SERVICE, None)
+        lines.register(table)
         otlp.register(table)
         server.require_login(partial(screen, table, callers))
         connection = server._new_connection()
@@ -158,6 +161,7 @@ def _good_requests() -> list[tuple[bytes, bytes, list[tuple[bytes, bytes]], byte
         (_CHECK, b"application/proto", [(b"content-encoding", b"gzip")], packed),
         (_CHECK, b"application/grpc-web-text", [(b"grpc-timeout", b"1S")], text),
         (WATCH, CONNECT_STREAM, [(b"connect-timeout-ms", b"10")], _envelope(_REQUEST)),
+        (b"/v1/lines?topic=a", b"text/plain", [], b"x"),
         (b"/v1/traces?a", b"application/x-protobuf", [], b"x"),
         (_WHO, b"application/grpc-web", [], _envelope(b"")),
         (_WHO, b"application/json", [(b"authorization", _LOGIN)], b"{}"),

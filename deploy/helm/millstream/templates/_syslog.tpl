@@ -14,10 +14,10 @@
 {{- toJson $ports -}}
 {{- end -}}
 
-{{/* The syslog ports, as the items of a NetworkPolicy rule. */}}
+{{/* The syslog ports, as the items of a NetworkPolicy rule. They have numbers, because a patch can lose one of two container ports with the same number. */}}
 {{- define "millstream.syslogPolicyPorts" -}}
 {{- range include "millstream.syslogPorts" . | fromJsonArray }}
-        - port: {{ .name }}
+        - port: {{ .containerPort }}
           protocol: {{ .protocol }}
 {{- end }}
 {{- end -}}

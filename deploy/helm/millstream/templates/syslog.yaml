@@ -23,6 +23,6 @@ spec:
     - name: {{ .name }}
       protocol: {{ .protocol }}
       port: {{ .port }}
-      targetPort: {{ .name }}
+      targetPort: {{ .containerPort }}
     {{- end }}
 {{- end }}

@@ -46,7 +46,8 @@ class Reports:
         if not count:
             return
         self._dropped[cause].inc(count)
-        if self._drop_lines[cause].admits(sender):
+        # The metrics of a stopping node are not scraped again, so its log must be complete.
+        if cause == "shutdown" or self._drop_lines[cause].admits(sender):
             _log.warning(
                 "syslog messages dropped", cause=cause, sender=sender, messages=count, reason=reason
             )
