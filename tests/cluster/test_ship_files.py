@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import os
 import shlex
 import subprocess
 import sys
@@ -78,6 +79,15 @@ def test_old_lines_keep_their_times_and_the_summary_finds_them(user):
     (hit,) = user.find("--since", "1999-07-01T10:00:00Z", "--until", "1999-07-01T10:00:01Z")
     assert "1999" in str(hit)
     assert user.find("--since", "5m") == []
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+def test_a_copy_of_the_syslog_of_last_year_stays_in_one_year(user, pack):
+    lines = [f"Nov {day} 08:00:00 web cron[1]: {'job ' * 50}" for day in range(10, 20)]
+    user.write("syslog", pack("\n".join(lines).encode()))
+    os.utime(user.folder / "syslog", (1_700_000_000,) * 2)  # 2023-11-14
+    assert "--since 2022-11-10T08" in user.ship("syslog", "--timezone", "UTC")
+    assert user.find() == lines
 
 
 def test_the_logs_of_nginx_have_their_service_level_and_status(user):

@@ -11,6 +11,7 @@ from millstream_server.logs.entries.decompression import (
     Decompressor,
     compression_of,
 )
+from millstream_server.logs.entries.encodings import encoding_of
 
 _READ_BYTES = 64 * 1024
 _PADDING = bytes(4)
@@ -57,9 +58,11 @@ class Content:
         if not self.is_compressed:
             data = os.pread(self._descriptor, size, offset)
             if data.endswith(b"\0") and self._is_padding(offset + len(data)):
-                text = data.rstrip(b"\0")
-                # In UTF-16 and UTF-32, zeros are part of the characters.
-                return data if b"\0" in text[-4:] else text
+                # In UTF-16 and UTF-32, the last character may end with zeros.
+                head = os.pread(self._descriptor, MARK_BYTES, 0).rstrip(b"\0")
+                width = len("\n".encode(encoding_of(head)))
+                size = len(data.rstrip(b"\0"))
+                return data[: size + -(offset + size) % width]
             return data
         if offset < self._start:
             self._rewind()
@@ -88,9 +91,16 @@ class Content:
             offset += len(data)
         return True
 
+    def size(self) -> int:
+        """Return the uncompressed size. This reads all of a compressed file."""
+        if not self.is_compressed:
+            return self.status().st_size
+        self.read(sys.maxsize, 0)
+        return self._start + len(self._buffer)
+
     def is_corrupt(self) -> bool:
         """Return True if compressed content is corrupt or incomplete. This reads all of it."""
-        self.read(sys.maxsize, 0)
+        self.size()
         return self.corruption is not None
 
     def _is_padding(self, offset: int) -> bool:

@@ -18,5 +18,5 @@ def container_name(path: str, report: Report) -> str | None:
     try:
         return str(json.loads(config.read_bytes())["Name"]).lstrip("/") or match[1]
     except (OSError, ValueError, KeyError, TypeError):
-        report.warn(f"cannot read the container's name from {config}, so its service is {match[1]}")
+        report.note(f"cannot read the name of container {match[1]} from {config}")
         return match[1]

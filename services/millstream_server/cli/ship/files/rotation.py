@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager, suppress
 
 from millstream_server.cli.ship.files.content import Content, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.dating import stated_times
 from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
 from millstream_server.cli.ship.files.names import (
@@ -27,7 +28,6 @@ from millstream_server.cli.ship.files.positions import (
 )
 from millstream_server.cli.ship.files.source import ABANDONED_S, ContentChanged, Source
 from millstream_server.logs.entries.encodings import is_binary
-from millstream_server.logs.entries.reader import EntryReader
 
 # The steps of one rotation are at most this far apart.
 _ROTATION_S = 3.0
@@ -238,8 +238,8 @@ class RotatedLog:
             if id_of(content.status()) != id_of(file.status):
                 raise ContentChanged
             is_recent = context.follow and abs(now_s - file.status.st_mtime) < _ROTATION_S
-            if is_recent and content.is_compressed and content.is_corrupt():
-                return False  # It is still being written.
+            if is_recent and _is_being_compressed(file.path, content):
+                return False
             if self._is_copy_of_deleted(content):
                 return True  # It gets the position when the deleted file is closed.
             for source in sorted(missing, key=lambda source: -source.marks[-1].offset):
@@ -258,7 +258,7 @@ class RotatedLog:
             if original := self._original_of(file, content):
                 if is_recent:
                     return False
-                if original != self._live_path or _states_time(head, now_s):
+                if original != self._live_path or stated_times(head, int(now_s * 1000)):
                     context.report.note(f"skipped {file.path}, because it is a copy of {original}")
                     return True
             self._add(file, match, content, head)
@@ -320,9 +320,7 @@ class RotatedLog:
 
     def _add(self, file: File, match: Match, content: Content, head: bytes) -> None:
         context, version = self._context, version_of(file.status)
-        service = (
-            container_name(file.path, context.report) if not context.options.service else None
-        ) or service_of_path(match.name)
+        service = container_name(file.path, context.report) or service_of_path(match.name)
         position = Position(*match, service, file.path, version, mark_after(head, len(head)))
         for moved in context.known.moved(head):
             is_same = moved.is_distinctive or moved.version == version
@@ -381,8 +379,7 @@ class RotatedLog:
             )
 
 
-def _states_time(head: bytes, now_s: float) -> bool:
-    reader = EntryReader()
-    reader.feed(head, int(now_s * 1000))
-    reader.finish(int(now_s * 1000))
-    return reader.timed_count > 0
+def _is_being_compressed(path: str, content: Content) -> bool:
+    original = without_compression(path)
+    has_original = original != path and os.path.exists(original)
+    return has_original or (content.is_compressed and content.is_corrupt())

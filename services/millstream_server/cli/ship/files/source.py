@@ -5,6 +5,7 @@ import os
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.ship.files.content import Content, FileId, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
+from millstream_server.cli.ship.files.dating import end_of_old_copy_ms, modified_ms
 from millstream_server.cli.ship.files.positions import MARK_BYTES, Mark, Position, mark_after
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
@@ -51,6 +52,8 @@ class Source:
         # The bytes before ``_offset``, back to those that the next mark covers.
         self._window = b""
         self._written_ms = 0
+        # Replaces a misleading modification time until the end of the file is reached.
+        self._ended_ms: int | None = None
         self._has_sent = False
 
     @property
@@ -141,6 +144,8 @@ class Source:
     def read(self, now_s: float) -> None:
         """Read and send one portion."""
         content = self.open()
+        if self.is_new:
+            self._ended_ms = end_of_old_copy_ms(content, now_s)
         reader = self._reader or self._start(content)
         # Reading the last bytes again in the same call detects a truncation at any moment.
         known = self._window[-MARK_BYTES:]
@@ -155,10 +160,10 @@ class Source:
             self.active_s = now_s
             self._offset += len(data)
             self._window += data
-            modified_ms, now_ms = content.status().st_mtime_ns // 1_000_000, int(now_s * 1000)
-            # Some archives set every modification time to about zero.
-            self._written_ms = modified_ms if 86_400_000 < modified_ms < now_ms else now_ms
+            self._written_ms = self._ended_ms or modified_ms(content, now_s)
         self.has_unread = len(data) == _READ_BYTES
+        if not self.has_unread:
+            self._ended_ms = None
         entries = reader.feed(data, self._written_ms)
         self._send(reader, entries)
         if not self.has_unread and (content.is_compressed or not self._context.follow):
@@ -235,6 +240,9 @@ class Source:
             position.marks = marks
             position.is_complete = is_complete and version == position.version
             context.report.records += count
+            if count and not self._has_sent:
+                self._has_sent = True
+                context.report.files += 1
             context.changed.add(self._live_path)
 
         context.sink.send(self._key, self._headers, entries, acknowledge)
@@ -242,8 +250,6 @@ class Source:
     def _report(self, reader: EntryReader, entries: list[Entry]) -> None:
         report, name = self._context.report, self.position.name
         report.add_times(entries)
-        report.files += not self._has_sent
-        self._has_sent = True
         if reader.splits:
             report.warn(
                 f"{name}: lines that exceed the topic's max.message.bytes "

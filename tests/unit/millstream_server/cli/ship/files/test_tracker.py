@@ -319,12 +319,13 @@ def test_following_waits_a_while_for_the_end_of_a_line(machine):
     assert machine.stored == ["half", "last"]
 
 
-def test_zeros_from_truncation_and_preallocation_are_not_text(machine):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_zeros_from_truncation_and_preallocation_are_not_text(machine, encoding):
     machine.write(bytes(3_000_000) + b"after the hole\n", "hole.log")
     assert machine.run() == ["after the hole"]
-    for text in (b"first\n", b"first\nsecond\n"):
-        machine.write(text.ljust(600_000, b"\0"), mode="wb")
-        assert machine.run() == [text.decode().split()[-1]]
+    for text in ("first\n", "first\nsecond\n"):
+        machine.write(text.encode(encoding).ljust(600_000, b"\0"), mode="wb")
+        assert machine.run() == [text.split()[-1]]
     assert machine.messages == ""
 
 
