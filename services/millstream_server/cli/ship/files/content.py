@@ -113,8 +113,8 @@ class Content:
 
     def _rewind(self) -> None:
         self._pieces = self._decompress()
-        self._buffer = b""
-        self._start = 0
+        self._buffer: bytes = b""
+        self._start: int = 0
 
     def _decompress(self) -> Iterator[bytes]:
         decompressor, offset = Decompressor(), 0
