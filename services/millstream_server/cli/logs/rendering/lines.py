@@ -52,7 +52,7 @@ _SAME_TIME_MS = 1000
 _ROUTINE = frozenset({"severity_number", "observed_time", "trace_flags", "scope_version"})
 # Fields that would fill the screen in access logs and container logs. They appear if they fit.
 _MINOR = frozenset({"user_agent", "referer", "stream", "logtag"})
-_REQUEST_LINE = re.compile(r"[A-Z]+ \S+ HTTP/[\d.]+")
+_REQUEST_LINE = re.compile(r"(?P<method>[A-Z]+) (?P<path>[^\s?]++)\S* HTTP/[\d.]+")
 _LINE_BREAK = re.compile(r"\r?\n")
 _NOT_TEXT = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 _NEEDS_QUOTES = re.compile(r'[\s"]|^$')
@@ -192,7 +192,8 @@ class _Body:
         hidden = [(name, value) for name, value in own if name in _ROUTINE]
         details += [(name, value) for name, value in own if name in _MINOR]
         own = [(name, value) for name, value in own if name not in _ROUTINE and name not in _MINOR]
-        if _REQUEST_LINE.fullmatch(core.message or ""):
+        if request := _REQUEST_LINE.fullmatch(core.message or ""):
+            own = [field for field in own if wide or field not in request.groupdict().items()]
             own.sort(key=lambda field: field[0] != "status")
         in_columns = [core.level or "", short_level(core.level or ""), core.service or ""]
         envelope = [("key", record.key), *record.headers]

@@ -23,7 +23,7 @@ _REQUEST = (
     r"(?:\?(?P<query>(?:\S++| (?!HTTP/))*+))? "
     r"(?P<protocol>HTTP/[\d.]++)"
 )
-_IN_REQUEST = ("method", "path", "query", "protocol")
+_IN_REQUEST = ("query", "protocol")
 _UPPER = rf"(?:{'|'.join(RANKS).upper()})(?:[1-8]|[-+]\d\d?)?\b"
 _LEVEL = rf"(?i:{_UPPER})"
 # A level must not be the start of a name, such as error.log, error-page or error=3.
