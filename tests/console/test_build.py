@@ -6,8 +6,8 @@ import subprocess
 import tomllib
 
 from millstream_server.logs.line.fields import NESTED
+from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.levels import LEVELS
-from millstream_server.logs.line.text import COLOUR
 from tests.console.pages import ROOT, SOURCE
 
 BUILT = ROOT / "services/millstream_server/runtime/web/console_files"

@@ -19,10 +19,10 @@ from millstream_server.logs.line.fields import (
     without_surrogates,
 )
 from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns, zoned_time_ns
 from millstream_server.logs.line.layers import JSON, LOGFMT, MESSAGE, Layer, by_precedence
 from millstream_server.logs.line.levels import LEVEL, LEVELS, layer_rank, level_name, line_rank
-from millstream_server.logs.line.text import visible_text
-from millstream_server.logs.line.times import SECOND_NS, parse_time_ns, zoned_time_ns
 
 _Value = str | int
 _SCALARS = (str, int)

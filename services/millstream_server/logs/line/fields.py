@@ -7,6 +7,7 @@ from millstream_server.logs.line.formats.json_object import Repeated, parse_obje
 from millstream_server.logs.line.formats.pairs import parse_pairs
 from millstream_server.logs.line.formats.stack_traces import STACK_TRACE_MARKS, stack_trace_in
 from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
+from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.layers import (
     BYTES_KEY,
     JSON,
@@ -18,7 +19,6 @@ from millstream_server.logs.line.layers import (
     object_layer,
     recognize,
 )
-from millstream_server.logs.line.text import visible_text
 
 #: The objects whose fields are also found by their bare names.
 NESTED = ("attributes", "extra")

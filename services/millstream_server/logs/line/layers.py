@@ -15,7 +15,7 @@ from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import parse_logfmt, parse_pairs
 from millstream_server.logs.line.formats.rows import Format, TextFormat
 from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
-from millstream_server.logs.line.text import visible_text
+from millstream_server.logs.line.formats.text import visible_text
 
 #: Text within more layers than this is searched for words and pairs only.
 LAYERS_MAX = 8

@@ -8,9 +8,9 @@ import msgspec
 
 from millstream_server.logs.line.formats.json_object import Repeated
 from millstream_server.logs.line.formats.table import ALIASES
+from millstream_server.logs.line.formats.text import visible_text
+from millstream_server.logs.line.formats.times import TIME, matched_time_ns, parse_time_ns
 from millstream_server.logs.line.layers import layers_from, recognize
-from millstream_server.logs.line.text import visible_text
-from millstream_server.logs.line.times import TIME, matched_time_ns, parse_time_ns
 
 _KEYS = ("time", *ALIASES["time"])
 _Times = msgspec.defstruct(

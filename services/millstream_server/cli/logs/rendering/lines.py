@@ -23,7 +23,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     wrapped,
 )
 from millstream_server.logs.line.fields import NESTED
-from millstream_server.logs.line.text import visible_text
+from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.runtime.text.control_characters import visible
 from millstream_server.runtime.text.time_formats import format_timestamp
 

@@ -9,8 +9,8 @@ from datetime import tzinfo
 from typing import NamedTuple
 
 from millstream_server.logs.entries.encodings import UTF_8, decode
+from millstream_server.logs.line.formats.times import parse_time_ns, zoned_time_ns
 from millstream_server.logs.line.layers import unwrap
-from millstream_server.logs.line.times import parse_time_ns, zoned_time_ns
 
 #: A relay may deliver its queue after an outage of a weekend.
 BEHIND_MS_MAX = 3 * 24 * 3_600_000

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from millstream._search.deep_json import decode_json
-from millstream_server.logs.line.text import without_colours
+from millstream_server.logs.line.formats.text import without_colours
 
 
 class Number(str):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from millstream_server.logs.line.formats.json_object import gathered, parse_object
-from millstream_server.logs.line.text import without_colours
+from millstream_server.logs.line.formats.text import without_colours
 
 #: A regular expression for the text between double quotes.
 QUOTED = r'(?:[^"\\]++|\\.)*+'

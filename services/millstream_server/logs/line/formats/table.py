@@ -3,7 +3,7 @@
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import Codes, Format, JsonFormat, Sample, TextFormat
-from millstream_server.logs.line.times import TIME_SYNTAX
+from millstream_server.logs.line.formats.times import TIME_SYNTAX
 
 _SIX_LEVELS = ("trace", "debug", "info", "warning", "error", "critical")
 _SYSLOG_LEVELS = ("emergency", "alert", "critical", "error", "warning", "notice", "info", "debug")

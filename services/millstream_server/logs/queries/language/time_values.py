@@ -2,7 +2,7 @@
 
 import re
 
-from millstream_server.logs.line.times import parse_time_ns
+from millstream_server.logs.line.formats.times import parse_time_ns
 from millstream_server.logs.queries.language.numbers import number_in
 
 # ISO 8601 with a lower precision than seconds: a month, a day, an hour or a minute.

@@ -16,8 +16,8 @@ from typing import NamedTuple
 import stringzilla
 
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
+from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.layers import BYTES_KEY
-from millstream_server.logs.line.text import COLOUR
 from millstream_server.logs.queries.scanning.raw_bytes import (
     ESCAPE,
     Data,
