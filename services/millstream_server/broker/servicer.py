@@ -172,7 +172,7 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
 def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
-    named = topics(filter(names_topic, request.topics))
+    named = topics(entry for entry in request.topics if names_topic(entry))
     return named if all(map(names_topic, request.topics)) else [*named, ANY_TOPIC]
 
 
