@@ -5,6 +5,7 @@ were read are stored even if the sender has disconnected.
 """
 
 import asyncio
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -150,6 +151,14 @@ class Connection(asyncio.BufferedProtocol):
     def idle_s(self) -> float:
         """How long the connection has waited for input, with nothing left to store."""
         return 0.0 if self._idle_since_s is None else self._loop.time() - self._idle_since_s
+
+    def has_unread_input(self) -> bool:
+        """Return True if the socket holds input that a busy event loop has not noticed yet."""
+        if self._transport.is_closing():
+            return False
+        poll = select.poll()
+        poll.register(self._transport.get_extra_info("socket").fileno(), select.POLLIN)
+        return bool(poll.poll(0))
 
     def announce_close(self) -> None:
         """Close the unused direction. A sender such as rsyslog checks for this before it

@@ -69,7 +69,7 @@ class TcpPort:
         while self._connections and asyncio.get_running_loop().time() < deadline_s:
             await asyncio.sleep(_QUIET_S)
             for connection in self._connections:
-                if connection.idle_s >= _QUIET_S:
+                if connection.idle_s >= _QUIET_S and not connection.has_unread_input():
                     connection.close()
         for connection in self._connections:
             connection.drop("the node is stopping, so any messages that it has not read are lost")
