@@ -1,6 +1,7 @@
 """Runs ``ship`` for stdin, or for a command."""
 
 import io
+import os
 import select
 import shlex
 import sys
@@ -51,6 +52,7 @@ def ship_command(
             f"with service={options.service}"
         )
         return
+    _occupy_standard_descriptors()
     child = Child()
     signals = StopSignals(child)
     sender = SpoolSender(invocation, options, spool_bytes, signals)
@@ -68,6 +70,13 @@ def ship_command(
     if code < 0:
         exit_by_signal(-code)
     raise Finished(code)
+
+
+def _occupy_standard_descriptors() -> None:
+    """Keep a spool file or a socket from taking the place of a closed stdout or stderr."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        pass
+    os.close(descriptor)
 
 
 def _read(pipes: list[Pipe], sender: SpoolSender, signals: StopSignals, grace_s: float) -> None:

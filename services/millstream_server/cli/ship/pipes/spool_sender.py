@@ -1,18 +1,22 @@
 """Sends entries through the logging handler's spool, and waits for space instead of dropping."""
 
 import json
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import fields
 from time import monotonic, sleep
 
 from millstream import ProducerConfig
+from millstream._client.retry import is_denial
 from millstream.logging import JsonFormatter
 from millstream.logging.destination import Destination
 from millstream.logging.line import Headers, Line
 from millstream.logging.problem_reporter import ProblemReporter
 from millstream.logging.shipper import Shipper, ShipperConfig
-from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, UsageError, exit_code_of
+from millstream_metadata.topics.topic_name import check_topic_name
+from millstream_protocol.errors import ServiceError
+from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
@@ -20,6 +24,7 @@ from millstream_server.cli.ship.options import ShipOptions
 from millstream_server.cli.ship.pipes.stop_signals import StopSignals
 from millstream_server.logs.entries.reader import Entry
 
+_SETTINGS = {"compression.type": "zstd", "tune.malloc": True, "delivery.timeout.ms": 2**53}
 # Lines wait in memory only if the spool is full or its disk fails.
 _MEMORY_BYTES = 256 * 1024
 # After a signal, a full spool grows by this much, so that it can take the program's last lines.
@@ -47,6 +52,8 @@ class SpoolSender:
         self._config = _shipper_config(
             invocation, options, b"@".join(self._headers.values()), spool_bytes
         )
+        # The shipper reports an outage once a minute, whereas its producers would at every attempt.
+        logging.getLogger("millstream.reach").setLevel(logging.NOTSET)
         self._shipper = Shipper(self._config, ProblemReporter(self.warn))
         assert self._shipper.spool is not None
         self._spool = self._shipper.spool
@@ -107,7 +114,6 @@ class SpoolSender:
         self._wait_for_delivery()
         if self.report_spool_gaps():
             self._wait_for_delivery()
-        error = shipper.error
         self._use_reserve_if_stopping()
         shipper.stop(0)
         if self._lost:
@@ -118,7 +124,7 @@ class SpoolSender:
             self.warn(
                 f"the next `millstream ship` of a pipe or command to {topic} sends spooled lines"
             )
-            return EXIT_FAILED if error is None else exit_code_of(error)
+            return EXIT_FAILED
         if summarize:
             self._note(f"sent {counted(shipper.settled - shipper.rejected, 'record')} to {topic}")
         return EXIT_FAILED if self._lost or shipper.rejected or self._has_gaps else EXIT_OK
@@ -136,10 +142,9 @@ class SpoolSender:
                 return
             stalled_s, error = self._stalled_s(), shipper.error
             is_stopped = signals.number and error and stalled_s >= _STOP_S
-            is_hopeless = error and not error.retriable
             if shipper.in_memory and not signals.number:
                 self._wait_for_space()
-            elif stalled_s >= self._invocation.timeout_s or is_stopped or is_hopeless:
+            elif stalled_s >= self._invocation.timeout_s or is_stopped or is_denial(error):
                 return
 
     def _wait_for_space(self) -> bool:
@@ -175,9 +180,11 @@ class SpoolSender:
 def _shipper_config(
     invocation: Invocation, options: ShipOptions, key: bytes, spool_bytes: int
 ) -> ShipperConfig:
-    producer = ProducerConfig.resolve(
-        {"tune.malloc": True, "delivery.timeout.ms": 2**53, **invocation.settings}
-    )
+    try:
+        check_topic_name(options.topic)  # No run could ever deliver the spooled lines.
+    except ServiceError as error:
+        raise UsageError(error.message) from None
+    producer = ProducerConfig.resolve({**_SETTINGS, **invocation.settings})
     if producer.transactional_id:
         raise UsageError("ship cannot have a transactional.id")
     given = (
