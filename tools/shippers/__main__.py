@@ -5,11 +5,12 @@ All shippers run at the same time. Each gets lines in four phases: while the nod
 log file is rotated, after the node is killed, and after its own restart during that outage. The
 node then starts again, and Search must find every line with the expected fields.
 
+The recipe ``ship-stack`` runs afterwards: ``millstream ship`` follows nginx, PostgreSQL and Redis.
+
 The programs come from PATH, and the recipes of a missing program are skipped. ONLY selects recipes
 by their names or prefixes, with commas between them. A missing program is then an error.
 """
 
-import json
 import os
 import shutil
 import signal
@@ -28,8 +29,11 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import print_result, progress
 from tools.shippers.recipes import RECIPES
-from tools.shippers.shipper import Search, Shipper
+from tools.shippers.shipper import Search, Shipper, fields_of
+from tools.shippers.stack import scenario as stack_scenario
+from tools.shippers.stack.servers import missing_programs
 
+_STACK = "ship-stack"
 _TOPICS = ["otlp-logs", "syslog"]
 _ARRIVAL_TIMEOUT_S = 60.0
 # Long enough for each shipper to read its lines and to fail to send them several times.
@@ -39,7 +43,7 @@ _PROBLEMS_SHOWN = 12
 
 def _search(address: str, query: str) -> list[dict[str, Any]]:
     hits = millstream.search(_TOPICS, query, bootstrap_servers=address)
-    return [hit.json() or {"message": hit.text} for hit in hits]
+    return [fields_of(hit) for hit in hits]
 
 
 def _write(shippers: Sequence[Shipper], phase: str) -> None:
@@ -100,7 +104,7 @@ def _judge(shippers: Sequence[Shipper], search: Search) -> dict[str, Any]:
     # Such a record is a fragment, for example of a stack trace.
     strays = search('NOT "from:"')
     if strays:
-        progress(f"{len(strays)} records belong to no line, such as {json.dumps(strays[0])[:600]}")
+        progress(f"{len(strays)} records belong to no line, such as {strays[0]!r:.600}")
     lines = sum(len(shipper.lines) for shipper in shippers)
     return {"lines": lines, "records": records, "strays": len(strays), "failed": failed}
 
@@ -128,19 +132,27 @@ def _run(programs: dict[str, str]) -> dict[str, Any]:
 def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop the processes.
     only = tuple(filter(None, os.environ.get("ONLY", "").split(",")))
+    known = [*RECIPES, _STACK]
     for prefix in only:
-        if not any(name.startswith(prefix) for name in RECIPES):
-            progress(f"ONLY: unknown {prefix}; known: {', '.join(RECIPES)}")
+        if not any(name.startswith(prefix) for name in known):
+            progress(f"ONLY: unknown {prefix}; known: {', '.join(known)}")
             return 2
     chosen = [name for name in RECIPES if name.startswith(only or "")]
     programs = {name: path for name in chosen if (path := shutil.which(RECIPES[name].program))}
     skipped = [name for name in chosen if name not in programs]
     for program in sorted({RECIPES[name].program for name in skipped}):
         progress(f"skipping the recipes for {program}, which is not in PATH")
+    has_stack = _STACK.startswith(only or "")
+    if has_stack and (missing := missing_programs()):
+        progress(f"skipping {_STACK}, which needs {', '.join(missing)}")
+        skipped.append(_STACK)
+        has_stack = False
     if only and skipped:
         return 1
     result = _run(programs) if programs else {}
-    print_result({"recipes": len(programs), **result, "skipped": skipped})
+    if has_stack and not stack_scenario.passes():
+        result.setdefault("failed", []).append(_STACK)
+    print_result({"recipes": len(programs) + has_stack, **result, "skipped": skipped})
     return int(bool(result.get("failed") or result.get("strays")))
 
 

@@ -16,16 +16,21 @@ class Line:
     """One log event, which may span several lines of text."""
 
     text: str
-    # The fields of the stored record, by their JSON paths. None means that a field is absent.
+    # The fields that a search shows. None means that a field is absent.
     fields: dict[str, object]
 
     @property
     def message(self) -> str:
-        return str(self.fields["message"])
+        return from_tag(str(self.fields["message"]))
 
     @property
     def is_error(self) -> bool:
         return self.fields.get("level") in _SEVERITIES[:4]
+
+
+def from_tag(message: str) -> str:
+    """Return a message without the time and level before its tag, which a search may leave out."""
+    return message[max(0, message.find("from:")) :].removesuffix('"}')
 
 
 def _past(milliseconds: int) -> datetime:
@@ -42,7 +47,7 @@ def _json_line(message: str, host: str, level: str, **more: object) -> Line:
     order = 2**53 + 1
     return Line(
         json.dumps({**written, "logger": "cart", "order": order}),
-        {**written, "time": time, "level": level.upper(), "attributes.order": order},
+        {**written, "time": time, "level": level.upper(), "order": order},
     )
 
 
@@ -69,11 +74,11 @@ def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
     second = _past(0)
     structlog = {"event": f"{tag} event", "level": "debug", "time": f"{second:%FT%TZ}"}
     odd = {"msg": f"{tag} odd", "time": "noon", "trace_id": "7", "log": "own"}
-    kept = {f"attributes.{name}": odd[name] for name in ("time", "trace_id", "log")}
+    kept = {name: odd[name] for name in ("trace_id", "log")}
     nameless = json.dumps({"tag": tag})
     return [
         text(f"{tag} has no level", None),
-        text(f"2026-01-02 12:00:00,123 WARNING cart {tag} {_AWKWARD}", "WARNING"),
+        text(f"2026-01-02 12:00:00,123 WARNING cart {tag} says {_AWKWARD}", "WARNING"),
         text(f"INFO {tag} has settings:\n  retries: 3", "INFO"),
         stack_trace(java, thrown),
         _json_line(f"{tag} {_AWKWARD}", host, "error", exception=traceback, **_TRACE),

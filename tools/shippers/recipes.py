@@ -9,7 +9,7 @@ from pathlib import Path
 import yaml
 
 from tests.repository import ROOT
-from tools.shippers.sources import LogFile, PodFiles, Source, SyslogPort
+from tools.shippers.sources import AccessLog, DockerFile, LogFile, PodFiles, Source, SyslogPort
 
 COLLECTOR, FLUENT_BIT, RSYSLOG, SYSLOG_NG = "otelcol-contrib", "fluent-bit", "rsyslogd", "syslog-ng"
 _FILES = ROOT / "deploy" / "shippers"
@@ -25,8 +25,7 @@ Prepare = Callable[[Path, int], tuple[list[str], Source]]
 class Recipe:
     program: str
     prepare: Prepare
-    # The ordinary lines in each phase. The default exceeds Fluent Bit's default batch size, and
-    # the part of rsyslog's queue that stays in memory.
+    # The ordinary lines in each phase. The default exceeds Fluent Bit's default batch size.
     count: int = 1500
     # Whether the program exits after SIGTERM while the node is down. If not, it is killed.
     exits_in_outage: bool = True
@@ -105,6 +104,8 @@ RECIPES = {
     "syslog-ng": Recipe(SYSLOG_NG, _syslog_ng, exits_in_outage=False),
     "collector-files": Recipe(COLLECTOR, partial(_collector_files, LogFile)),
     "collector-pods": Recipe(COLLECTOR, partial(_collector_files, PodFiles)),
+    "collector-docker": Recipe(COLLECTOR, partial(_collector_files, DockerFile), count=100),
+    "collector-access-log": Recipe(COLLECTOR, partial(_collector_files, AccessLog), count=100),
     "collector-syslog": Recipe(COLLECTOR, _collector_syslog),
     **{
         f"collector-http-{encoding}-{compression}": Recipe(

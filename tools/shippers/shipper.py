@@ -1,16 +1,17 @@
 """Runs one shipper, gives it lines, and compares them with the records that Search finds."""
 
-import json
 import os
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
-from datetime import datetime
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from millstream import SearchHit
 from millstream_server.local_cluster.process import spawn
 from tests.cluster.embedded_node import EmbeddedNode
-from tools.shippers.lines import Line
+from tools.shippers.lines import Line, from_tag
 from tools.shippers.recipes import Recipe
 from tools.shippers.sources import SERVICE, PodFiles
 
@@ -18,7 +19,7 @@ _STOP_TIMEOUT_S = 60.0
 # The time between SIGTERM and SIGKILL for a shipper that is not expected to exit.
 _KILL_DELAY_S = 5.0
 
-# Returns the parsed records that match a query.
+# Returns the fields of the records that match a query.
 Search = Callable[[str], list[dict[str, Any]]]
 
 
@@ -40,7 +41,8 @@ class Shipper:
         self._mark = f"from:{name}:"
         broker_host, broker_port = node.address.split(":")
         self._environment = {
-            "PATH": os.environ["PATH"],
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "BROKERS": node.address,
             "BROKER_HOST": broker_host,
             "BROKER_PORT": broker_port,
             "KAFKA_BROKERS": node.kafka_bootstrap,
@@ -97,11 +99,11 @@ class Shipper:
         expected = {line.message: line for line in self.lines}
         for record in self.records(search):
             if (line := expected.get(str(record.get("message")))) is None:
-                yield f"a record matches no line: {json.dumps(record)[:600]}"
+                yield f"a record matches no line: {record!r:.600}"
                 continue
-            for path, wanted in line.fields.items():
-                if (found := _field(record, path)) != wanted:
-                    yield f"{path} is {found!r:.300}, not {wanted!r:.300}, in {line.message:.80}"
+            for name, wanted in line.fields.items():
+                if name != "message" and (found := record.get(name)) != wanted:
+                    yield f"{name} is {found!r:.300}, not {wanted!r:.300}, in {line.message:.80}"
         for query, lines in self._queries().items():
             found = {str(record.get("message")) for record in self.records(search, query)}
             if wrong := found ^ {line.message for line in lines}:
@@ -130,8 +132,10 @@ class Shipper:
         return "\n".join(line[:300] for line in lines[-15:])
 
 
-def _field(record: dict[str, Any], path: str) -> object:
-    value: Any = record
-    for name in path.split("."):
-        value = (value or {}).get(name)
-    return datetime.fromisoformat(value) if path == "time" and value else value
+def fields_of(hit: SearchHit) -> dict[str, Any]:
+    """Return the fields that a search shows. The time is the timestamp by which it sorts."""
+    fields = hit.core_fields()._asdict()
+    other = fields.pop("other")
+    message = from_tag(fields["message"] or other.get("tag") or hit.text)
+    time = datetime.fromtimestamp(hit.timestamp_ms / 1000, UTC)
+    return {**other.get("attributes", {}), **other, **fields, "message": message, "time": time}

@@ -1,5 +1,6 @@
-"""The places from which shippers read: a log file, the log files of a pod, and a syslog port."""
+"""The places from which shippers read: log files, the files of containers, and a syslog port."""
 
+import json
 import socket
 import time
 from dataclasses import replace
@@ -29,19 +30,40 @@ class Source(Protocol):
 
 
 class LogFile:
+    _NAME = f"log/{SERVICE}.log"
+
     def __init__(self, folder: Path) -> None:
-        self._path = folder / "log" / f"{SERVICE}.log"
+        self._path = folder / self._NAME
         self._path.parent.mkdir()
         self.variables = {"LOG_FILES": f"{self._path.parent}/*.log"}
 
     def write(self, tag: str, host: str, count: int) -> list[Line]:
         lines = program_output(tag, SERVICE, host, count)
         with self._path.open("a", encoding="utf-8") as file:
-            file.writelines(f"{line.text}\n" for line in lines)
+            file.writelines(self._encode(text) for line in lines for text in line.text.split("\n"))
         return lines
 
     def rotate(self) -> None:
         self._path.rename(f"{self._path}.1")
+
+    def _encode(self, text: str) -> str:
+        return f"{text}\n"
+
+
+class AccessLog(LogFile):
+    """A file whose folder names the service, as in nginx/access.log."""
+
+    _NAME = f"{SERVICE}/access.log"
+
+
+class DockerFile(LogFile):
+    """Writes Docker's json-file format, with the container's name as its tag."""
+
+    _NAME = f"container/{'3f9a' * 16}-json.log"
+
+    def _encode(self, text: str) -> str:
+        fields = {"log": f"{text}\n", "stream": "stderr", "attrs": {"tag": SERVICE}}
+        return json.dumps({**fields, "time": f"{datetime.now(UTC):%FT%T.%f}000Z"}) + "\n"
 
 
 class PodFiles:

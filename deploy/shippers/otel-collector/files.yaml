@@ -17,10 +17,16 @@ receivers:
       enabled: true
       max_elapsed_time: 0
     operators:
-      # The service is the name of the file without its extension, or the name of the container.
+      # The service is the name of the container, or of the file without its extension. nginx/access.log belongs to nginx.
       - type: add
         field: resource["service.name"]
-        value: EXPR(split(last(split(attributes["log.file.path"], "/")), ".")[0])
+        value: EXPR(let path = split(attributes["log.file.path"], "/"); let name = split(path[-1], ".")[0]; name in ["access", "error"] ? path[-2]:name)
+      - {id: docker, type: container, if: 'attributes["log.file.path"] matches "/[0-9a-f]{64}-json[.]log$"', format: docker, add_metadata_from_filepath: false}
+      - id: docker_name
+        type: add
+        if: attributes["log.iostream"] != nil
+        field: resource["service.name"]
+        value: EXPR(attributes.attrs?.tag ?? resource["service.name"][:12])
       - type: container
         if: attributes["log.file.path"] matches "/[^/_]+_[^/_]+_[0-9a-f-]+/[^/]+/[0-9]+[.]log$"
         max_log_size: 512KiB
@@ -31,6 +37,7 @@ receivers:
         to: resource["service.name"]
 
       # Join the lines of a stack trace. A JSON line is always complete. A pod's stdout and stderr share one file.
+      - {id: no_line_feed, type: add, if: body endsWith "\n", field: body, value: 'EXPR(trimSuffix(body, "\n"))'}
       - {id: stream, type: add, field: attributes.stream, value: 'EXPR(attributes["log.file.path"] + string(attributes["log.iostream"]))'}
       - type: recombine
         if: not (body startsWith "{")
@@ -40,55 +47,31 @@ receivers:
         force_flush_period: 2s
         max_log_size: 256KiB
       - {id: no_stream, type: remove, field: attributes.stream}
-      - {id: no_line_feed, type: add, if: body endsWith "\n", field: body, value: 'EXPR(trimSuffix(body, "\n"))'}
-
-      # Find the fields of a line. A line that does not parse is sent as text.
-      - type: json_parser
-        if: body startsWith "{"
-        parse_ints: true
-        on_error: send_quiet
-      - id: text_level
-        type: regex_parser
-        if: not (body startsWith "{")
-        regex: '^.{0,64}?\b(?P<level>TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|CRITICAL|FATAL)\b'
-        on_error: send_quiet
       - id: python_traceback
         type: regex_parser
         if: body startsWith "Traceback (most recent call last):"
-        regex: '^(?P<exception>.*\n(?:[ \t].*\n)+(?P<message>\S.*)(?s:.*))'
+        regex: '^(?P<exception>(?P<kind>\w+).*\n(?:[ \t].*\n)+(?P<message>\S.*)(?s:.*))'
+        parse_to: attributes.own
+        severity: {parse_from: attributes.own.kind, mapping: {error: Traceback}, overwrite_text: true}
         on_error: send_quiet
       - id: stack_trace
         type: regex_parser
-        if: attributes.exception == nil and body matches `\n[ \t]+(at |File ")`
+        if: attributes.own == nil and body matches `\n[ \t]+(at |File ")`
         regex: '^(?P<exception>(?P<message>.*)(?s:.*))'
-      - id: exception_level
-        type: add
-        if: attributes.exception != nil and attributes.level == nil
-        field: attributes.level
-        value: ERROR
+        parse_to: attributes.own
+      - {id: message, type: move, if: attributes.own != nil, from: attributes.own.message, to: body}
+      - {id: exception, type: move, if: attributes.own != nil, from: attributes.own.exception, to: 'attributes["exception.stacktrace"]'}
 
-      # Move the core fields to their places in an OpenTelemetry log record.
+      # The broker finds the fields of a line. Only a JSON line's time, service and host must replace those of the Collector.
+      - {type: json_parser, if: 'body startsWith "{"', parse_to: attributes.own, on_error: send_quiet}
       - type: time_parser
-        if: &has_time string(attributes.time) matches `^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$`
-        parse_from: attributes.time
+        if: string(attributes.own?.time) matches `^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$`
+        parse_from: attributes.own.time
         layout_type: gotime
         layout: "2006-01-02T15:04:05Z07:00"
-      - {id: time, type: remove, if: *has_time, field: attributes.time}
-      - {type: severity_parser, if: &has_level type(attributes.level) == "string", parse_from: attributes.level}
-      - {id: level, type: remove, if: *has_level, field: attributes.level}
-      - {type: scope_name_parser, if: &has_logger type(attributes.logger) == "string", parse_from: attributes.logger}
-      - {id: logger, type: remove, if: *has_logger, field: attributes.logger}
-      - type: trace_parser
-        if: string(attributes.trace_id) matches "^[0-9a-f]{32}$" and string(attributes.span_id) matches "^[0-9a-f]{16}$"
-        trace_id: {parse_from: attributes.trace_id}
-        span_id: {parse_from: attributes.span_id}
-      - {id: msg, type: move, if: attributes.message == nil and attributes.msg != nil, from: attributes.msg, to: attributes.message}
-      - {id: event, type: move, if: attributes.message == nil and attributes.event != nil, from: attributes.event, to: attributes.message}
-      - {id: message, type: move, if: attributes.message != nil, from: attributes.message, to: body}
-      - {id: service, type: move, if: type(attributes.service) == "string", from: attributes.service, to: 'resource["service.name"]'}
-      - {id: host, type: move, if: type(attributes.host) == "string", from: attributes.host, to: 'resource["host.name"]'}
-      - {id: pid, type: move, if: attributes.pid != nil, from: attributes.pid, to: 'resource["process.pid"]'}
-      - {id: exception, type: move, if: attributes.exception != nil, from: attributes.exception, to: 'attributes["exception.stacktrace"]'}
+      - {id: service, type: move, if: 'type(attributes.own?.service) == "string"', from: attributes.own.service, to: 'resource["service.name"]'}
+      - {id: host, type: move, if: 'type(attributes.own?.host) == "string"', from: attributes.own.host, to: 'resource["host.name"]'}
+      - {type: remove, if: attributes.own != nil, field: attributes.own}
 
 service:
   pipelines:

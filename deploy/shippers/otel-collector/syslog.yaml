@@ -8,16 +8,6 @@ receivers:
       enabled: true
       max_elapsed_time: 0
     operators:
-      # Replace syslog's abbreviations, such as "err", with the full names of the levels.
-      - type: add
-        if: &has_priority attributes.priority != nil
-        field: attributes.level
-        value: EXPR(split("EMERGENCY ALERT CRITICAL ERROR WARNING NOTICE INFO DEBUG", " ")[attributes.priority % 8])
-      - type: severity_parser
-        if: *has_priority
-        parse_from: attributes.level
-        mapping: {fatal: EMERGENCY, error3: ALERT, error2: CRITICAL, info2: NOTICE}
-      - {id: level, type: remove, if: *has_priority, field: attributes.level}
       - {id: message, type: move, if: attributes.message != nil, from: attributes.message, to: body}
       - {id: service, type: move, if: attributes.appname != nil, from: attributes.appname, to: 'resource["service.name"]'}
       - {id: host, type: move, if: attributes.hostname != nil, from: attributes.hostname, to: 'resource["host.name"]'}

@@ -1,0 +1,1 @@
+"""Runs ``millstream ship`` on the logs of real servers."""
