@@ -32,7 +32,7 @@ TOP_LEVEL_FILES = {
     "conftest.py",
 }
 BLOB_BYTES_MAX = 512 * 1024
-BINARY_OR_GENERATED = {".bin", ".binpb", ".segment", ".png", ".json", ".gz", ".tgz"}
+BINARY_OR_GENERATED = {".bin", ".binpb", ".db", ".segment", ".png", ".json", ".gz", ".tgz"}
 FORBIDDEN_NAMES = {"utils", "util", "common", "manager", "helpers", "misc"}
 PRODUCT = ("millstream", "millstream_server", "millstream_raft")
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.DOTALL | re.MULTILINE)

@@ -9,6 +9,7 @@ from millstream_server.logs.line.layers import unwrap
 Headers = tuple[tuple[str, bytes], ...]
 _CRI = re.compile(r"[-+:.\dTZ]{20,40}+ std")
 _DOCKER_FIELDS = {"log", "stream", "time", "attrs"}
+_STREAMS: dict[str, Headers] = {name: (("stream", name.encode()),) for name in ("stdout", "stderr")}
 _HEADERS_BYTES_MAX = 2048
 
 
@@ -37,7 +38,7 @@ def container_line(text: str) -> Wrapped | None:
         prefix = text[: len(text) - len(inner)]
         return Wrapped(prefix.rstrip(), inner, prefix)
     stream = str(fields.get("stream", ""))
-    headers: Headers = (("stream", _encode(stream)),)
+    headers = _STREAMS.get(stream) or (("stream", _encode(stream)),)
     if name == "cri":
         return Wrapped(stream, inner, "", headers, str(fields.get("logtag")).startswith("P"))
     labels = fields.get("attrs", {})
@@ -46,9 +47,7 @@ def container_line(text: str) -> Wrapped | None:
         return None
     if labels:
         headers += tuple((_encode(key).decode(), _encode(str(labels[key]))) for key in labels)
-    if (labels or stream not in ("stdout", "stderr")) and headers_bytes(
-        headers
-    ) > _HEADERS_BYTES_MAX:
+    if (labels or stream not in _STREAMS) and headers_bytes(headers) > _HEADERS_BYTES_MAX:
         return None
     is_partial = not inner.endswith("\n")
     return Wrapped(stream, inner if is_partial else inner.rstrip("\r\n"), "", headers, is_partial)

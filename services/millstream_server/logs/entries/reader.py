@@ -127,11 +127,16 @@ class EntryReader:
                 self._add(draft)
 
     def _add_wrapped(self, draft: _Draft, wrapped: Wrapped) -> None:
-        draft.stream, draft.prefix, draft.headers = wrapped.stream, wrapped.prefix, wrapped.headers
-        draft.lines = []
-        self._partial.setdefault(wrapped.stream, draft).lines.append(wrapped.text)
-        if not wrapped.is_partial:
-            self._end_partial(wrapped.stream)
+        draft.stream, text, draft.prefix, draft.headers, is_partial = wrapped
+        draft.lines[0], draft.size = text, len(text)
+        if pieces := self._partial.get(draft.stream):
+            pieces.lines.append(text)
+            if not is_partial:
+                self._end_partial(draft.stream)
+        elif is_partial:
+            self._partial[draft.stream] = draft
+        else:
+            self._add(draft)
 
     def _end_partial(self, stream: Hashable) -> None:
         draft = self._partial.pop(stream)

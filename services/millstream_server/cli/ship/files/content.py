@@ -32,6 +32,10 @@ def version_of(status: os.stat_result) -> Version:
 class Content:
     """An open file. Every method raises OSError."""
 
+    # The decompressed bytes that are in memory, and their offset.
+    _buffer: bytes
+    _start: int
+
     def __init__(self, path: str) -> None:
         # A named pipe may have replaced the file, and opening that would block.
         self._descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
@@ -113,8 +117,8 @@ class Content:
 
     def _rewind(self) -> None:
         self._pieces = self._decompress()
-        self._buffer: bytes = b""
-        self._start: int = 0
+        self._buffer = b""
+        self._start = 0
 
     def _decompress(self) -> Iterator[bytes]:
         decompressor, offset = Decompressor(), 0

@@ -82,9 +82,13 @@ class Sender:
         """Buffer entries. ``settle`` calls ``done`` after their acknowledgement."""
         send, topic = self._producer.send, self._topic
         receipts, batch = [], None
+        last_own: Headers = ()
+        combined = headers
         size = len(entries) * (len(key) + headers_bytes(headers))
         for value, timestamp_ms, own in () if self._dry_run else entries:
-            receipt = send(topic, value, key, headers + own, None, timestamp_ms)
+            if own != last_own:  # The producer converts the same tuple only once.
+                last_own, combined = own, headers + own
+            receipt = send(topic, value, key, combined, None, timestamp_ms)
             size += len(value)
             if receipt[0] is not batch:
                 batch = receipt[0]
