@@ -79,6 +79,7 @@ _HABITS = [
             r"(?<=[\"']),",
             "Separate terms with spaces. For a list of values, write field in (a, b).",
         ),
+        (r"[\w.-]++\s++<\w++>", "< compares a field. To search for <text>, put it in quotes."),
         (r"\+[^\W\d]", "A line must match every term, so leave out the +."),
         (r"`[^`]++`", "Backticks are searched as text. Put a phrase in double quotes."),
         (

@@ -131,7 +131,7 @@ class Disguises:
         ]
 
     def positions_in(self, data: Data, lowered: bytes) -> list[int]:
-        """Return the positions of the disguises."""
+        """Return the positions of the disguises. The digits of ``lowered`` do not matter."""
         excerpts = _excerpts(data)
         if excerpts is not None and not self._positions(excerpts, lower(excerpts)):
             return []
@@ -146,12 +146,11 @@ class Disguises:
             if not self._is_any and stringzilla.count(data, start) > _PLACES_MAX:
                 pieces = pattern.split(data)
                 plain = b"".join(pieces)
-                lowered = lower(plain)
-                joined, apart = zero_digits(lowered), _compared(b"\0".join(pieces))
+                joined, apart = zero_digits(plain), zero_digits(b"\0".join(pieces))
                 count = partial(stringzilla.count, allowoverlap=True)
                 return all(
                     count(joined, needle) == count(apart, needle) for needle in self._needles
-                ) and not self._positions(plain, lowered)
+                ) and not self._positions(plain, joined)
         return False
 
     def _positions(self, data: Data, lowered: bytes) -> list[int]:
@@ -176,26 +175,22 @@ class Disguises:
             yield _Probe(start, re.compile(pattern, re.DOTALL), self._folds)
 
     def _escapes(self, high: bytes, low: bytes) -> bool:
-        return self._is_any or _compared(bytes([int(high + low, 16)]))[0] in self._bytes
+        return self._is_any or zero_digits(bytes([int(high + low, 16)]))[0] in self._bytes
 
     def _splits(self, before: bytes, after: bytes) -> bool:
         # After a backslash, the code is in nested JSON, and the byte before it is not known.
         if self._is_any or before == b"\\":
             return True
-        pair = tuple(_compared(before + after))
+        pair = tuple(zero_digits(before + after))
         return pair in self._pairs if after else pair[0] in self._leading
 
     def _folds(self, before: bytes, spelling: bytes, after: bytes) -> bool:
         folded = self._folded[spelling.lower()]
-        if before == b"\\" or tuple(_compared(before + folded[:1])) in self._pairs:
+        if before == b"\\" or tuple(zero_digits(before + folded[:1])) in self._pairs:
             return True
         return any(  # A needle may begin within the character.
             len(needle) <= _FOLDED_LENGTH_MAX
-            or _compared(after) in needle[1 : 1 + _FOLDED_LENGTH_MAX]
+            or zero_digits(after) in needle[1 : 1 + _FOLDED_LENGTH_MAX]
             for needle in self._needles
             if needle[0] in folded
         )
-
-
-def _compared(text: bytes) -> bytes:
-    return zero_digits(lower(text))

@@ -11,6 +11,8 @@ from collections.abc import Collection
 
 import stringzilla
 
+from millstream_server.logs.queries.scanning.raw_bytes import Data
+
 _SPELLINGS_MAX = 12
 # Neither a digit, nor the start of an escape or of a colour code.
 _OTHER = rb'[^\d\s\\#\x1b"-]'
@@ -32,21 +34,21 @@ class LevelNumberNeedles:
         # Whether each spelling has one of the numbers. The most frequent spelling comes first.
         self._known: dict[bytes, bool] = {}
 
-    def needles_in(self, lowered: bytes) -> list[bytes]:
-        """Return needles that cover each place where the key may have one of the numbers."""
-        needles, unexplained = [], stringzilla.count(lowered, self._key, allowoverlap=True)
+    def needles_in(self, data: Data) -> list[bytes]:
+        """Return case-sensitive needles for each place where the key may have one of the numbers."""
+        needles, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
         for spelling, is_wanted in self._known.items():
             if not unexplained:
                 break
-            count = stringzilla.count(lowered, spelling)
+            count = stringzilla.count(data, spelling)
             unexplained -= count
             if count and is_wanted:
                 needles.append(spelling)
-        return self._learn(lowered) if unexplained else needles
+        return self._learn(data) if unexplained else needles
 
-    def _learn(self, lowered: bytes) -> list[bytes]:
+    def _learn(self, data: Data) -> list[bytes]:
         needles, known = [], {}
-        for (spelling, number, unknown), _ in Counter(self._pattern.findall(lowered)).most_common():
+        for (spelling, number, unknown), _ in Counter(self._pattern.findall(data)).most_common():
             is_wanted = not spelling or number in self._numbers
             if spelling:
                 known[self._key + spelling] = is_wanted

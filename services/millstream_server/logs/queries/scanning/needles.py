@@ -46,12 +46,12 @@ class Prefilter:
         them cannot match. None means that any record can."""
         if not self._sets:
             return None
-        lowered, count_max = lower(data), 1 + len(data) // _DENSE_BYTES
+        count_max = 1 + len(data) // _DENSE_BYTES
         tried = self._sets[: 1 if self._calls % _CALLS_PER_CHOICE else None]
         self._calls += 1
         rarest = None
         for index, needle_set in enumerate(tried):
-            if (positions := needle_set.positions_in(data, lowered, count_max)) is not None:
+            if (positions := needle_set.positions_in(data, count_max)) is not None:
                 self._sets.insert(0, self._sets.pop(index))
                 rarest, count_max = sorted(positions), len(positions) - 1
                 if not positions:
@@ -72,33 +72,38 @@ class _NeedleSet:
         numbers: dict[bytes, set[str]] = {}
         for clue in clues:
             if isinstance(clue, LevelNumbers):
-                numbers.setdefault(lower(clue.key.encode()), set()).update(clue.numbers)
+                numbers.setdefault(clue.key.encode(), set()).update(clue.numbers)
         self._level_numbers = [LevelNumberNeedles(*item) for item in numbers.items()]
         self._texts = [*self._needles, *(mark for mark, _ in self._marks), *numbers]
+        # Marks need data with zeros for digits, which also serves needles that have no digits.
+        has_digits = any(re.search(rb"\d", needle) for needle in self._needles)
+        self._lower = lower if has_digits else zero_digits
 
     @cached_property
     def _disguises(self) -> Disguises:
         return Disguises(self._texts)
 
-    def positions_in(self, data: Data, lowered: bytes, count_max: int) -> list[int] | None:
+    def positions_in(self, data: Data, count_max: int) -> list[int] | None:
         """Return the positions in any order, or None if there are more than ``count_max``."""
-        needles = self._needles
+        lowered = self._lower(data)
+        searches: list[tuple[Data, bytes]] = [(lowered, needle) for needle in self._needles]
         for numbers in self._level_numbers:
-            needles = needles + numbers.needles_in(lowered)
+            searches += [(data, needle) for needle in numbers.needles_in(data)]
         positions: list[int] = []
-        for needle in needles:
-            if (found := occurrences(lowered, needle, count_max - len(positions))) is None:
+        for searched, needle in searches:
+            if (found := occurrences(searched, needle, count_max - len(positions))) is None:
                 return None
             positions += found
         if self._marks:
-            if (found := self._marked(data, lowered, count_max)) is None:
+            zeroed = zero_digits(data) if self._lower is lower else lowered
+            if (found := self._marked(data, zeroed, count_max)) is None:
                 return None
             positions += found
         positions += self._disguises.positions_in(data, lowered)
         return positions if len(positions) <= count_max else None
 
-    def _marked(self, data: Data, lowered: bytes, count_max: int) -> list[int] | None:
-        zeroed, positions, patterns = zero_digits(lowered), [], set()
+    def _marked(self, data: Data, zeroed: bytes, count_max: int) -> list[int] | None:
+        positions, patterns = [], set()
         for mark, pattern in self._marks:
             marks_max = len(data) // _DENSE_MARK_BYTES if pattern else count_max
             if (found := occurrences(zeroed, mark, marks_max)) is not None:
@@ -107,13 +112,16 @@ class _NeedleSet:
                 patterns.add(pattern)
             else:
                 return None
+        if not patterns:
+            return positions
+        lowered = lower(data)
         for pattern in patterns:
             # Matches may overlap, since one can begin in the record before another.
             start = 0
             while len(positions) <= count_max and (match := pattern.search(lowered, start)):
                 positions.append(match.start())
                 start = match.start() + 1
-        return positions + _any_disguises().positions_in(data, lowered) if patterns else positions
+        return positions + _any_disguises().positions_in(data, lowered)
 
 
 @cache

@@ -19,7 +19,7 @@ _MERGED = {
     for byte, merged in zip(character.encode(), ESCAPE, strict=False)
 }
 _LOWERED = bytes(_MERGED.get(byte, byte) for byte in range(256)).lower()
-_ZEROED = bytes.maketrans(b"123456789", b"0" * 9)
+_ZEROED = _LOWERED.translate(bytes.maketrans(b"123456789", b"0" * 9))
 
 
 def lower(data: Data) -> bytes:
@@ -28,8 +28,8 @@ def lower(data: Data) -> bytes:
     return lowered
 
 
-def zero_digits(data: bytes) -> bytes:
-    """Return data with a zero in place of each digit."""
+def zero_digits(data: Data) -> bytes:
+    """Return lowered data with a zero in place of each digit."""
     zeroed: bytes = stringzilla.translate(data, _ZEROED)
     return zeroed
 
