@@ -28,7 +28,6 @@ from millstream_server.logs.queries.scanning.raw_bytes import (
 
 # With more places than this, a pass of a regular expression is faster than a match at each place.
 _PLACES_MAX = 256
-_FOLDED_LENGTH_MAX = 3
 # The byte after a disguise. The group is empty if another disguise may follow.
 _NEXT = rb"((?:(?!\\{1,64}+[^nrt\"])[^#\x1b\x80-\xff])?)"
 _COLOUR = COLOUR.pattern.replace(r"\x1b", r"\x1b|\\u001[bB]").encode()
@@ -186,11 +185,13 @@ class Disguises:
 
     def _folds(self, before: bytes, spelling: bytes, after: bytes) -> bool:
         folded = self._folded[spelling.lower()]
-        if before == b"\\" or tuple(zero_digits(before + folded[:1])) in self._pairs:
-            return True
-        return any(  # A needle may begin within the character.
-            len(needle) <= _FOLDED_LENGTH_MAX
-            or zero_digits(after) in needle[1 : 1 + _FOLDED_LENGTH_MAX]
-            for needle in self._needles
-            if needle[0] in folded
+        # On each side, a needle either continues or has its end within the character.
+        return (
+            before == b"\\"
+            or tuple(zero_digits(before + folded[:1])) in self._pairs
+            or any(needle[0] in folded for needle in self._needles)
+        ) and (
+            not after
+            or tuple(zero_digits(folded[-1:] + after)) in self._pairs
+            or any(needle[-1] in folded for needle in self._needles)
         )

@@ -35,7 +35,7 @@ class LevelNumberNeedles:
         self._known: dict[bytes, bool] = {}
 
     def needles_in(self, data: Data) -> list[bytes]:
-        """Return case-sensitive needles for each place where the key may have one of the numbers."""
+        """Return case-sensitive needles for the places where the key may have such a number."""
         needles, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
         for spelling, is_wanted in self._known.items():
             if not unexplained:
