@@ -11,7 +11,7 @@ from itertools import islice
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field, Line
-from millstream_server.logs.queries.language.terms import number_in
+from millstream_server.logs.queries.language.numbers import number_in
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.source import RecordSource, Selection, candidates_in
 
