@@ -35,10 +35,11 @@ def scientific_parts(plain: str) -> list[str]:
     """Return texts of which every scientific notation of a plain number contains one."""
     if "e" in plain or not _NUMBER.fullmatch(plain):
         return []
-    first, *rest = plain.replace(".", "").strip("-0") or "0"
+    digits = plain.replace(".", "").strip("-0") or "0"
+    first, rest = digits[0], digits[1:]
     exponent = Decimal(plain).adjusted()
     if rest:
-        mantissa = f"{first}.{''.join(rest)}"
+        mantissa = f"{first}.{rest}"
         return [mantissa] if len(rest) > 1 else [f"{mantissa}e", f"{mantissa}0"]
     # The digit or a zero comes before the exponent, which may have a sign and leading zeros.
     negative = [f"e-{-exponent}", "e-0"] if exponent <= 0 else []
