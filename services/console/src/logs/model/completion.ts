@@ -2,13 +2,11 @@
 
 import type { Completions } from "../../ui/completing_input";
 import { LEVELS } from "./levels";
-import type { Line } from "./line";
+import { type Line, REQUEST_FIELDS } from "./line";
 import { canFilter, LOG_TOPICS, nameInQuery, valueInQuery } from "./query";
 import schema from "./schema.json";
 
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
-// An access log shows these only as parts of its message.
-const REQUEST_FIELDS = ["method", "path"];
 const OPTIONS_MAX = 10;
 const NAMES_MAX = 500;
 const VALUES_MAX = 50;

@@ -25,6 +25,8 @@ const INEXACT_NUMBER = /[:,[]\s*(-0|-?(\d{16}|\d+[.eE]))/;
 const COLOUR = new RegExp(schema.colour, "g");
 // In a row, these fields would push more useful ones out of sight.
 const MINOR = ["severity_number", "time", "user_agent", "referer", "stream"];
+/** The fields that the message of an access log already shows. */
+export const REQUEST_FIELDS = ["method", "path", "query", "protocol"];
 const DEPTH_MAX = 16;
 const SHALLOW_LENGTH_MAX = 2_000;
 const FIELDS_MAX = 500;
@@ -212,6 +214,10 @@ export class Line implements Place {
       if (field.name === "status") return 1;
       return MINOR.includes(field.name) ? 3 : 2;
     };
-    return [...other, ...origin].sort((a, b) => rank(a) - rank(b));
+    const repeatsMessage = ({ name, value }: Field) =>
+      REQUEST_FIELDS.includes(name) && value && this.message.includes(value);
+    return [...other, ...origin]
+      .filter((field) => !repeatsMessage(field))
+      .sort((a, b) => rank(a) - rank(b));
   }
 }
