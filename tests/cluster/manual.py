@@ -149,6 +149,8 @@ class Terminal:
         # A command that is run too early reports that it is waiting, so wait as a person would.
         if example.code.startswith("millstream serve"):
             return '"event": "ready"' in self._printed(output)
+        if example.code.startswith("millstream up"):
+            return "Millstream is up at" in self._printed(output)
         with suppress(OSError), socket.create_connection(("127.0.0.1", self._port), timeout=1):
             return True
         return False
