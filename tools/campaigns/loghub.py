@@ -100,8 +100,8 @@ def judge(name: str, path: Path, address: str, rng: random.Random) -> dict[str, 
     with open(f"{path}_structured.csv", encoding="utf-8", newline="") as file:
         pairs = list(zip(hit_of_line, csv.DictReader(file), strict=True))
 
-    # A word in the name of the service, the host or the file finds every line.
-    headers = b" ".join(value for _, value in hits[0].headers).decode().lower()
+    # The whole name of the service, the host or the file finds every line.
+    headers = {value.decode().lower() for _, value in hits[0].headers}
     words = sorted(
         word for word in set(re.findall(r"[\w./:-]{3,}", text)) if word.lower() not in headers
     )

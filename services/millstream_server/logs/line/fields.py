@@ -25,7 +25,7 @@ NESTED = ("attributes", "extra")
 #: In W3C Trace Context, these values mean that there is no trace.
 ZERO_IDS = {"trace_id": "0" * 32, "span_id": "0" * 16}
 _HEADERS = "headers."
-# Collectors set these headers for the lines that do not have such a field.
+# Collectors set these headers. A line's own field of such a name replaces the header in counts.
 _DEFAULTS = ("service", "host", "file")
 _KEY = "key"
 _TOPIC = "@topic"
@@ -128,17 +128,22 @@ class Line:
 
     def texts(self) -> Iterator[str]:
         """Yield the texts in which words are searched: every value of a JSON object or else the
-        whole text, the values of the headers, and the values that escapes hide in these."""
+        whole text, the headers except ``labels``, and the values that escapes hide in these."""
         if self.json:
             yield from _values(self.json.fields)
         else:
             yield self.text
-        for _, value in self.headers:
-            if value:
+        for name, value in self.headers:
+            if value and name not in _DEFAULTS:
                 yield _decoded(value)
         if _hides_values(self.free_text):
             yield from _values([layer.fields for layer in self.layers if layer is not self.json])
             yield from _values(list(self.pairs()))
+
+    def labels(self) -> list[str]:
+        """Return the headers that name the line's source. A word must equal such a value, or
+        ``error`` would find every line of error.log."""
+        return [_decoded(value) for name, value in self.headers if value and name in _DEFAULTS]
 
     def names(self) -> set[str]:
         """Return the names under which a query finds the line's fields, except very long ones."""
@@ -169,7 +174,7 @@ class Field:
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
         self._headers = {name.removeprefix(_HEADERS) for name in self.names}
-        self._headers_beside_value = () if name in _DEFAULTS else (name.removeprefix(_HEADERS),)
+        self._headers_beside_value = (name.removeprefix(_HEADERS),)
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
     @property
@@ -254,7 +259,9 @@ class Field:
         envelope: list[Located] = []
         if line.headers or line.key is not None:
             # A pair in a sentence, such as "connecting to host=db", does not override a header.
-            envelope = self.locate_in_envelope(line, has_own_value=_has_value(found))
+            has_own_value = _has_value(found)
+            if every_reading or not (has_own_value and self.name in _DEFAULTS):
+                envelope = self.locate_in_envelope(line, has_own_value=has_own_value)
         if is_named:
             pairs, readings = line.pairs()
             found += self.locate_in(pairs)

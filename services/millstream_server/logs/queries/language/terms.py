@@ -53,9 +53,14 @@ class Words:
         self._pieces = [fold(piece) for piece in pieces]
 
     def matches(self, line: Line) -> bool:
-        return any(_contains(fold(text), self._pieces) for text in line.texts())
+        is_in_text = any(_contains(fold(text), self._pieces) for text in line.texts())
+        return is_in_text or any(self._matched_labels(line))
+
+    def _matched_labels(self, line: Line) -> Iterator[str]:
+        return (label for label in line.labels() if [fold(label)] == self._pieces)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
+        yield from self._matched_labels(line)
         for text in line.texts():
             folded = fold(text)
             if _contains(folded, self._pieces):

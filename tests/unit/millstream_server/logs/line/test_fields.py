@@ -76,9 +76,15 @@ def test_a_word_is_found_in_the_value_of_a_header():
     assert parse_query("cart-7d9f NOT k8s").matches(line)
 
 
-def test_a_field_of_the_line_overrides_the_header_of_a_collector():
+def test_a_word_matches_the_header_of_a_collector_only_as_a_whole():
+    line = line_of("started", [("file", b"/var/log/error.log"), ("host", b"Web-1")])
+    assert parse_query("web-1 NOT web NOT error file=*error.log").matches(line)
+
+
+def test_a_field_of_the_line_overrides_the_header_of_a_collector_only_in_counts():
     line = line_of({"hostname": "a", "user": "a"}, [("host", b"b"), ("user", b"b")])
-    assert parse_query("host=a host!=b headers.host=b user=a user=b").matches(line)
+    assert parse_query("host=a host=b headers.host=b user=a user=b").matches(line)
+    assert Field("host").shown_texts(line) == ["a"]
 
 
 @pytest.mark.parametrize(
