@@ -20,6 +20,8 @@ from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.queries.language import foreign_syntax
 from millstream_server.logs.queries.language.groups import InGroup
+from millstream_server.logs.queries.language.numbers import number_in
+from millstream_server.logs.queries.language.pasted_json import PastedJson, pasted_json_at
 from millstream_server.logs.queries.language.terms import (
     AllOf,
     AnyOf,
@@ -28,17 +30,15 @@ from millstream_server.logs.queries.language.terms import (
     Comparison,
     Equals,
     EqualsAbbreviated,
+    EqualsTime,
     Exists,
+    InStatusClass,
     MatchesPattern,
     MatchesWildcards,
     Not,
     Term,
     Words,
-    EqualsTime,
-    InStatusClass,
 )
-from millstream_server.logs.queries.language.numbers import number_in
-from millstream_server.logs.queries.language.pasted_json import PastedJson, pasted_json_at
 from millstream_server.logs.queries.language.time_values import instant_in
 from millstream_server.logs.queries.language.values import is_abbreviated
 

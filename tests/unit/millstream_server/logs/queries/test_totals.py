@@ -3,10 +3,10 @@
 from random import Random
 
 import pytest
-from tests.log_formats import SAMPLES, WRAPPERS
 
 from millstream_protocol.errors import ServiceError
 from tests.fakes.memory_search import MemoryCluster
+from tests.log_formats import SAMPLES, WRAPPERS
 
 VALUES = [
     *("api", "API", "Straße", "STRASSE", "İ", "a b", " a", "a*", "*", "a,b", "(a|b)", "OR", "5xx"),
