@@ -107,6 +107,10 @@ class Content:
         self.size()
         return self.corruption is not None
 
+    def is_preallocated(self) -> bool:
+        """Return True if the file ends with zeros, so that it gains lines without growing."""
+        return self._is_padding(self.status().st_size)
+
     def _is_padding(self, offset: int) -> bool:
         """Return True if only zeros follow. Some loggers preallocate them, and overwrite them."""
         end = self.status().st_size

@@ -31,6 +31,8 @@ from millstream_server.logs.entries.encodings import is_binary
 
 # The steps of one rotation are at most this far apart.
 _ROTATION_S = 3.0
+# An append changes the modification time before the size, by up to this long.
+_APPEND_S = 0.2
 # The position of missing content is kept, in case that its file system returns.
 _MISSING_S_MAX = 24 * 3600
 _MISSING_COUNT_MAX = 100
@@ -191,6 +193,8 @@ class RotatedLog:
                 if source.content is not None and source.content.is_compressed:
                     source.close()
                 source.verify()
+                if self._awaits_growth(source, status, now_s):
+                    return
         finally:
             position.path = old_path
         source.observe(path, status)
@@ -201,6 +205,19 @@ class RotatedLog:
             source.finish()
             source.is_exhausted = True
             self._lose(source)
+
+    def _awaits_growth(self, source: Source, status: os.stat_result, now_s: float) -> bool:
+        """Return True if a later scan must judge a change. Raises ContentChanged for a rewrite."""
+        # Compressors set the modification time back to that of the original.
+        if (
+            status.st_mtime_ns < source.position.version.modified_ns
+            or not source.may_be_rewritten()
+        ):
+            return False
+        source.doubted_s = source.doubted_s or now_s
+        if self._context.follow and abs(now_s - source.doubted_s) < _APPEND_S:
+            return True
+        raise ContentChanged
 
     def _select(self, source: Source, match: Match | None) -> None:
         position, context = source.position, self._context

@@ -39,6 +39,8 @@ class Source:
         self.is_exhausted = False
         #: When the last bytes were read.
         self.active_s = 0.0
+        #: Since when the file has looked rewritten.
+        self.doubted_s: float | None = None
         self._context = context
         self._live_path = live_path
         self._key = _encode(f"{context.options.host}:{live_path}")
@@ -96,6 +98,7 @@ class Source:
         if version != position.version:
             self.has_unread, position.is_complete = True, False
         position.path, position.version = path, version
+        self.doubted_s = None
 
     def open(self) -> Content:
         """Return the open file. Call ``rest`` after using it."""
@@ -134,6 +137,15 @@ class Source:
         last = mark_after(self._window, self._offset) if self._reader else self.marks[-1]
         if not (content.has(self.position.head) and content.has(last)):
             raise ContentChanged
+
+    def may_be_rewritten(self) -> bool:
+        """Return True if a changed file has not grown, and no time shows that its lines are the
+        old ones. A job that overwrites its log often prints the same text again."""
+        if self.is_new or self.position.is_distinctive:
+            return False
+        content = self.open()
+        has_grown = content.status().st_size > self.position.version.size
+        return not (has_grown or content.is_preallocated())
 
     # ---- reading
 

@@ -387,3 +387,36 @@ def test_newer_and_corrupt_positions_get_a_clear_error(machine):
     (machine.state / "positions.db").write_text("nonsense" * 100)
     with pytest.raises(CommandError, match="delete it"):
         machine.run()
+
+
+@pytest.mark.parametrize("follow", [False, True])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_a_file_that_is_rewritten_with_the_same_text_is_sent_again(machine, is_removed, follow):
+    machine.start()
+    ship = machine.poll if follow else machine.run
+    for _ in range(4):
+        if is_removed:
+            (machine.folder / "app.log").unlink(missing_ok=True)
+        machine.write(["ERROR backup failed"], mode="wb")
+        ship()
+        ship()
+    machine.write(["appended"])
+    ship()
+    assert machine.stored == ["ERROR backup failed"] * 4 + ["appended"]
+    assert not machine.report.has_failed
+
+
+def test_rewritten_lines_with_the_same_times_are_not_sent_again(machine):
+    for expected in (TIMED, []):
+        machine.write(TIMED, mode="wb")
+        assert machine.run() == expected
+
+
+def test_a_scan_in_the_middle_of_an_append_sends_nothing_again(machine):
+    machine.start()
+    for line in "abc":
+        machine.write([])
+        machine.poll(0)
+        machine.write([line])
+        machine.poll()
+    assert (machine.stored, machine.messages) == (list("abc"), "")
