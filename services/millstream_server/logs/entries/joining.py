@@ -24,7 +24,8 @@ _LEVEL = re.compile(
 _STRUCTURED = re.compile(r"\s*(?:\{\s*\"|(?:level|lvl|time|ts|msg)=)")
 _LEADING_TIME = re.compile(r"\s?\[?\w")
 _PYTHON = re.compile(r"(?:  \+ Exception Group )?(?:Traceback|Stack) \(most recent call last\):")
-_PYTHON_TOP_FRAME = re.compile(r'  File ".*, in (?:<module>|_run_module_as_main)$')
+_PYTHON_TOP_FRAME = re.compile(r'(?:  \| )?  File ".*, in (?:<module>|_run_module_as_main)$')
+_PYTHON_GROUP_END = "    +" + "-" * 36
 _PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct")
 _PYTHON_EXCEPTION = re.compile(r"[\w.<>]+(?::|$)")
 _EXCEPTION = re.compile(r"(?:[\w$]+\.)*+[\w$]*(?:Exception|\wError|Throwable)[\w$]*+(?::|$| [\[(])")
@@ -145,6 +146,8 @@ class Joiner:
         return self._continues_message(start)
 
     def _continues_indented(self, start: str, has_time: bool) -> bool:
+        if start == _PYTHON_GROUP_END:
+            return self._enter(_Trace.PYTHON_END)
         if _FRAME.match(start):
             return self._trace is not _Trace.MESSAGE or self._enter(_Trace.NONE)
         if start.startswith("\t") or self._trace is _Trace.PYTHON_FRAMES:

@@ -167,7 +167,7 @@ class EntryReader:
             return False
         joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
-            line.lines.insert(0, draft.lines.pop().lstrip())
+            line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
             line.offset = draft.last_offset
             return False
         if not joiner.accepts(text, self._states_time(line)):

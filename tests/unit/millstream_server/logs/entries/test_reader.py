@@ -42,6 +42,7 @@ ENTRIES = {
     "chained": [f"{ERROR}\n{PYTHON}{DURING}{PYTHON}{CAUSE}{PYTHON}", INFO],
     "long message": [f"{ERROR}\n{PYTHON}\nname\n  Field required", "INFO:     started"],
     "group": [f"{ERROR}\n{GROUP}", INFO, GROUP, INFO],
+    "uncaught group": [WARNING, GROUP.replace("in f", "in <module>"), "starting"],
     "crash": [INFO, CRASH, "starting", WARNING, CRASH, CRASH],
     "crash after a mention": [f"{INFO} /error 0 errors, no Exception", CRASH],
     "thread": [INFO, f"Exception in thread Thread-1 (run):\n{PYTHON}", "done"],
