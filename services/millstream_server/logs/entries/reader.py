@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Hashable
 from datetime import UTC, tzinfo
+from operator import itemgetter
 from typing import NamedTuple
 
 from millstream_server.logs.entries.containers import (
@@ -59,6 +60,7 @@ class EntryReader:
 
     ``now_ms`` is the time at which the bytes were written at the latest. It supplies missing years
     and times. To resume inside a source, pass its ``encoding`` and an earlier ``position``.
+    Without ``day_first``, the order of day and month is learned from the lines.
     """
 
     def __init__(
@@ -68,6 +70,7 @@ class EntryReader:
         *,
         encoding: str | None = None,
         position: int = 0,
+        day_first: bool | None = None,
     ) -> None:
         #: The number of returned entries that stated their time.
         self.timed_count = 0
@@ -75,7 +78,7 @@ class EntryReader:
         self.unfinished_bytes = 0
         self._bytes_max = entry_bytes_max
         self._splitter = LineSplitter(max(entry_bytes_max, ENTRY_BYTES_MAX), encoding, position)
-        self._timeline = Timeline(zone)
+        self._timeline = Timeline(zone, day_first)
         self._splits = 0
         self._drafts: deque[_Draft] = deque()
         # By stream, the draft that may continue, and the pieces of an unfinished line.
@@ -118,6 +121,7 @@ class EntryReader:
         return self.flush(now_ms)
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
+        self._timeline.preview(map(itemgetter(1), lines), now_ms)
         read_time = self._timeline.read
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)

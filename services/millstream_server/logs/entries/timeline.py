@@ -1,7 +1,9 @@
 """Gives each entry of one source a timestamp, using the entries around it."""
 
+from collections.abc import Iterable
 from datetime import datetime, timezone, tzinfo
 
+from millstream_server.logs.entries.day_order import is_day_first
 from millstream_server.logs.line.line_time import line_time_ns
 
 _NS_PER_MS = 1_000_000
@@ -16,7 +18,9 @@ _DISORDER_MS = 5 * 60_000
 class Timeline:
     """Reads the times of consecutive lines. ``now_ms`` is when a line was written at the latest."""
 
-    def __init__(self, zone: tzinfo) -> None:
+    def __init__(self, zone: tzinfo, day_first: bool | None) -> None:
+        self._day_first = bool(day_first)
+        self._knows_day_order = day_first is not None
         self._zone = zone
         self._read_ms = 0
         self._minute = -1
@@ -25,9 +29,16 @@ class Timeline:
         self._last_ms = 0
         self._last_arrived_ms = -_INHERITANCE_MS
 
+    def preview(self, lines: Iterable[str], now_ms: int) -> None:
+        """Learn the order of day and month from the lines that are read next."""
+        if not self._knows_day_order:
+            order = is_day_first("\n".join(lines), self._zone, now_ms)
+            self._day_first, self._knows_day_order = bool(order), order is not None
+
     def read(self, text: str, now_ms: int) -> int | None:
         """Return the time that a line states, or None."""
-        time_ns = line_time_ns(text, self._zone, now_ms * _NS_PER_MS)
+        now_ns = now_ms * _NS_PER_MS
+        time_ns = line_time_ns(text, self._zone, now_ns, self._day_first)
         if time_ns is None or not 0 < (time_ms := time_ns // _NS_PER_MS) < _TIME_MS_MAX:
             return None
         if time_ms // 60_000 != self._minute:
@@ -37,7 +48,7 @@ class Timeline:
             is_repeated = offset != local.utcoffset()
             self._repeated_zone = timezone(offset) if is_repeated and offset is not None else None
         if self._repeated_zone is not None:
-            later_ns = line_time_ns(text, self._repeated_zone, now_ms * _NS_PER_MS) or time_ns
+            later_ns = line_time_ns(text, self._repeated_zone, now_ns, self._day_first) or time_ns
             later_ms = later_ns // _NS_PER_MS
             went_back = time_ms < self._read_ms - _DISORDER_MS
             is_current = self._read_ms < time_ms - _DISORDER_MS and abs(later_ms - now_ms) < 5000

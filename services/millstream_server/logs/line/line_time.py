@@ -28,36 +28,40 @@ _LATER_PAIR = re.compile(rf" {_NAMED}")
 _MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5}(?:[-T ]\d|\d{3}))")
 
 
-def line_time_ns(text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
+def line_time_ns(
+    text: str, zone: tzinfo, reference_ns: int | None, day_first: bool = False
+) -> int | None:
     """Return the time of a line in nanoseconds since 1970, or None if it has none.
 
     The outermost time applies. A time that a message merely mentions does not.
-    ``zone`` and ``reference_ns`` are those of ``parse_time_ns``.
+    The other arguments are those of ``parse_time_ns``.
     """
     if text[:1] == "{":
         try:
             for value in msgspec.structs.astuple(_decode_times(text)):
-                if value and (time_ns := parse_time_ns(str(value), zone, reference_ns)):
+                if value and (time_ns := parse_time_ns(str(value), zone, reference_ns, day_first)):
                     return time_ns
         except (ValueError, RecursionError):
             pass  # The full parser accepts more.
     else:
         before = _BEFORE_TIME.match(text)
         if found := (before and TIME.match(text, before.end())) or TIME.match(text):
-            return matched_time_ns(found, zone, reference_ns)
+            return matched_time_ns(found, zone, reference_ns, day_first)
     if not _MAY_HAVE_TIME.search(text):
         return None
-    return _time_in_layers(visible_text(text), zone, reference_ns)
+    return _time_in_layers(visible_text(text), zone, reference_ns, day_first)
 
 
-def _time_in_layers(text: str, zone: tzinfo, reference_ns: int | None) -> int | None:
+def _time_in_layers(
+    text: str, zone: tzinfo, reference_ns: int | None, day_first: bool
+) -> int | None:
     for layer in layers_from(recognize(text)):
         for value in filter(None, map(layer.fields.get, _KEYS)):
             first = value[0] if type(value) is Repeated else value
             if isinstance(first, str | int) and (
-                time_ns := parse_time_ns(str(first), zone, reference_ns)
+                time_ns := parse_time_ns(str(first), zone, reference_ns, day_first)
             ):
                 return time_ns
     pair = _LATER_PAIR.search(text.partition("\n")[0])
     found = pair and TIME.match(text, pair.end())
-    return matched_time_ns(found, zone, reference_ns) if found else None
+    return matched_time_ns(found, zone, reference_ns, day_first) if found else None

@@ -1,10 +1,16 @@
 """Estimates when a file's lines were written, which supplies their missing years and times."""
 
+from datetime import tzinfo
+
 from millstream_server.cli.ship.files.content import Content
 from millstream_server.cli.ship.files.positions import MARK_BYTES
+from millstream_server.logs.entries.day_order import is_day_first, needs_day_order
+from millstream_server.logs.entries.encodings import decode
 from millstream_server.logs.entries.reader import EntryReader
 
 _DAY_MS = 86_400_000
+_SAMPLES = 32
+_SAMPLE_BYTES = 4096
 
 
 def modified_ms(content: Content, now_s: float) -> int:
@@ -30,3 +36,16 @@ def end_of_old_copy_ms(content: Content, now_s: float) -> int | None:
         return None
     last = stated_times(content.before(content.size()), written_ms)
     return last[-1] if last and first[0] - last[-1] > 183 * _DAY_MS else None
+
+
+def has_day_first(content: Content, encoding: str, zone: tzinfo, now_s: float) -> bool | None:
+    """Return the order of day and month that samples from all over a file show, or None."""
+    samples = [decode(content.read(0, _SAMPLE_BYTES), encoding)]
+    if not needs_day_order(samples[0]):
+        return None
+    size = content.size()
+    ends = range(size, _SAMPLE_BYTES, -max(_SAMPLE_BYTES, size // _SAMPLES))
+    for end in reversed(ends):
+        data = content.read(end - end % 4 - _SAMPLE_BYTES, _SAMPLE_BYTES)  # whole code units
+        samples.append(decode(data, encoding).partition("\n")[2])
+    return is_day_first("\n".join(samples), zone, modified_ms(content, now_s))

@@ -5,7 +5,7 @@ import os
 from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.ship.files.content import Content, FileId, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
-from millstream_server.cli.ship.files.dating import end_of_old_copy_ms, modified_ms
+from millstream_server.cli.ship.files.dating import end_of_old_copy_ms, has_day_first, modified_ms
 from millstream_server.cli.ship.files.positions import MARK_BYTES, Mark, Position, mark_after
 from millstream_server.logs.entries.containers import headers_bytes
 from millstream_server.logs.entries.encodings import UTF_8, decode, encoding_of
@@ -158,7 +158,7 @@ class Source:
         content = self.open()
         if self.is_new:
             self._ended_ms = end_of_old_copy_ms(content, now_s)
-        reader = self._reader or self._start(content)
+        reader = self._reader or self._start(content, now_s)
         # Reading the last bytes again in the same call detects a truncation at any moment.
         known = self._window[-MARK_BYTES:]
         data = content.read(self._offset - len(known), len(known) + _READ_BYTES)
@@ -214,9 +214,11 @@ class Source:
                 "the file was last modified"
             )
 
-    def _start(self, content: Content) -> EntryReader:
+    def _start(self, content: Content, now_s: float) -> EntryReader:
         head = content.read(0, MARK_BYTES)
         encoding = encoding_of(head) if len(head) > 3 else None
+        zone = self._context.options.zone
+        day_first = has_day_first(content, encoding or UTF_8, zone, now_s)
         self.verify()
         mark = self.marks[-1]
         self._offset = mark.offset
@@ -229,7 +231,7 @@ class Source:
         if space < _ENTRY_BYTES_MIN:
             raise CommandError(f"max.message.bytes={limit} is too small for log lines")
         self._reader = EntryReader(
-            self._context.options.zone, space, encoding=encoding, position=self._offset
+            zone, space, encoding=encoding, position=self._offset, day_first=day_first
         )
         return self._reader
 

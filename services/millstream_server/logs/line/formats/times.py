@@ -35,6 +35,7 @@ _ZONE_HOURS = {
     "PDT": -7,
 }
 _CLOCK = r"(?P<hour>\d\d?):(?P<minute>\d\d?):"
+_DAY_FIRST = rf"(?P<day>\d\d?)[-/.](?P<month>\d\d?)[-/.](?P<year>\d{{4}}),? {_CLOCK}"
 # Each notation up to the seconds. If several fit, the first that gives a valid date applies.
 _MINUTES = (
     r"(?P<year>\d{4})[-/.](?P<month>\d\d)[-/.](?P<day>\d\d)(?:[T_-]| - |  ?)"
@@ -43,12 +44,13 @@ _MINUTES = (
     rf"(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun) )?(?P<month>{_MONTH})  ?(?P<day>\d\d?)"
     rf"(?:,? (?P<year>\d{{4}}))? {_CLOCK}",
     rf"(?P<month>\d\d?)/(?P<day>\d\d?)/(?P<year>\d{{4}}),? {_CLOCK}",
-    rf"(?P<day>\d\d?)[-/.](?P<month>\d\d?)[-/.](?P<year>\d{{4}}),? {_CLOCK}",
+    _DAY_FIRST,
     rf"(?P<year>\d\d)[-/](?P<month>\d\d)[-/](?P<day>\d\d) {_CLOCK}",
     r"(?P<year>(?:20)?\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)[-T ]"
     r"(?P<hour>\d\d|\d(?=:)):?(?P<minute>\d\d|\d(?=:)):?",
     rf"(?P<month>[01]\d)[-.]?(?P<day>[0-3]\d) {_CLOCK}",
 )
+_DAY_FIRST_MINUTES = (_DAY_FIRST, *_MINUTES)
 _GROUP = re.compile(r"\((?:\?P<\w+>|(?!\?))")
 _ANY_MINUTE = _GROUP.sub("(?:", "|".join(_MINUTES))
 _ZONE = rf"Z| ?[-+][01]\d(?::?[0-5]\d)?\b| (?:{'|'.join(_ZONE_HOURS)})\b(?:[-+][01]\d:?[0-5]\d)?"
@@ -67,14 +69,17 @@ _EPOCH = re.compile(r"([1-4]\d{9}(?:\d{3}){0,3})(?:\.(\d{1,20}))?|([1-4])\.(\d{1
 _LEAP_YEAR_GAP_MAX = 8
 
 
-def parse_time_ns(text: str, zone: tzinfo = UTC, reference_ns: int | None = None) -> int | None:
+def parse_time_ns(
+    text: str, zone: tzinfo = UTC, reference_ns: int | None = None, day_first: bool = False
+) -> int | None:
     """Return the nanoseconds since 1970 for a text that is a time, or else None.
 
     ``zone`` applies if the text has none. A time without a year gets the latest year in which it
-    is not after the day that follows ``reference_ns``.
+    is not after the day that follows ``reference_ns``. With ``day_first``, 01/12/2026 is in
+    December.
     """
     found = TIME.fullmatch(text)
-    return matched_time_ns(found, zone, reference_ns) if found else _epoch_ns(text)
+    return matched_time_ns(found, zone, reference_ns, day_first) if found else _epoch_ns(text)
 
 
 def zoned_time_ns(text: str) -> int | None:
@@ -84,11 +89,13 @@ def zoned_time_ns(text: str) -> int | None:
     return _epoch_ns(text)
 
 
-def matched_time_ns(found: re.Match[str], zone: tzinfo, reference_ns: int | None) -> int | None:
+def matched_time_ns(
+    found: re.Match[str], zone: tzinfo, reference_ns: int | None, day_first: bool = False
+) -> int | None:
     """Like ``parse_time_ns``, for a match of ``TIME``."""
     minute, second, fraction, half, own_zone, year = found.groups()
     day = None if reference_ns is None else reference_ns // _DAY_NS
-    start = _minute_start(minute, half, year, own_zone or zone, day)
+    start = _minute_start(minute, half, year, own_zone or zone, day, day_first)
     if start is None:
         return None
     if not fraction:
@@ -105,11 +112,16 @@ def _epoch_ns(text: str) -> int | None:
 
 @lru_cache(maxsize=1024)
 def _minute_start(
-    text: str, half: str | None, last_number: str | None, zone: tzinfo | str, day: int | None
+    text: str,
+    half: str | None,
+    last_number: str | None,
+    zone: tzinfo | str,
+    day: int | None,
+    day_first: bool,
 ) -> int | None:
     """Return the start of a minute. Consecutive lines share it, so few of them pay for this."""
     zone = _zone(zone.strip()) if isinstance(zone, str) else zone
-    for notation in _MINUTES:
+    for notation in _DAY_FIRST_MINUTES if day_first else _MINUTES:
         if not (found := re.fullmatch(notation, text)):
             continue
         month = int(name) if (name := found["month"]).isdigit() else _MONTHS.index(name) + 1

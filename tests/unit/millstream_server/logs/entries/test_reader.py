@@ -186,3 +186,16 @@ def test_resuming_at_any_position_loses_no_line():
         entries = reader.feed(data[:end], ms(NOW)) + read(data[reader.position :])
         sent = b"".join(entry.value for entry in entries)
         assert all(b"<%d>" % number in sent for number in range(len(lines)))
+
+
+@pytest.mark.parametrize(
+    ("lines", "last"),
+    [
+        (["30/11/2025 00:00:00 a", "01/12/2025 00:00:00 b"], "2025-12-01"),
+        (["11/30/2025 00:00:00 a", "12/01/2025 00:00:00 b"], "2025-12-01"),
+        (["12/01/2025 00:00:00 due 30/11/2025 00:00:00"], "2025-12-01"),
+        (["10/01/2026 00:00:00 just written"], "2026-01-10"),
+    ],
+)
+def test_a_source_shows_its_order_of_day_and_month(lines, last):
+    assert times(lines, step=7)[-1] == ms(f"{last}T00:00:00Z")

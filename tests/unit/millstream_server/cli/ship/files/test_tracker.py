@@ -8,7 +8,7 @@ import shutil
 import sqlite3
 from collections import Counter
 from contextlib import closing
-from datetime import UTC
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -35,6 +35,7 @@ class Machine:
         self.folder.mkdir()
         self.now_s = 1_800_000_000.0
         self.stored, self.pending, self.tracker = [], [], None
+        self.times = []
         self.stderr = io.StringIO()
 
     @property
@@ -42,6 +43,7 @@ class Machine:
         return self.stderr.getvalue()
 
     def send(self, key, headers, entries, done):
+        self.times += [datetime.fromtimestamp(e.timestamp_ms / 1000, UTC) for e in entries]
         self.pending.append(([entry.value.decode() for entry in entries], done))
 
     def acknowledge(self, count=None):
@@ -420,3 +422,12 @@ def test_a_scan_in_the_middle_of_an_append_sends_nothing_again(machine):
         machine.write([line])
         machine.poll()
     assert (machine.stored, machine.messages) == (list("abc"), "")
+
+
+def test_the_order_of_day_and_month_applies_to_a_whole_file_and_to_later_runs(machine):
+    for day in ("02/11", "30/11"):
+        machine.write([f"{day}/2026 10:00:00 INFO {'text ' * 200}"] * 300)
+    machine.run()
+    machine.write(["01/12/2026 10:00:00 INFO b"])
+    machine.run()
+    assert [time.month for time in machine.times] == [11] * 600 + [12]
