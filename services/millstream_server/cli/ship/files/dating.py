@@ -1,6 +1,6 @@
 """Estimates when a file's lines were written, which supplies their missing years and times."""
 
-from datetime import tzinfo
+from datetime import UTC, tzinfo
 
 from millstream_server.cli.ship.files.content import Content
 from millstream_server.cli.ship.files.positions import MARK_BYTES
@@ -20,22 +20,22 @@ def modified_ms(content: Content, now_s: float) -> int:
     return time_ms if _DAY_MS < time_ms < now_ms else now_ms
 
 
-def stated_times(data: bytes, written_ms: int) -> list[int]:
+def stated_times(data: bytes, written_ms: int, zone: tzinfo = UTC) -> list[int]:
     """Return the times of the entries in a sample, or nothing if it states no time."""
-    reader = EntryReader()
+    reader = EntryReader(zone)
     entries = reader.feed(data, written_ms) + reader.finish(written_ms)
     return [entry.timestamp_ms for entry in entries] if reader.timed_count else []
 
 
-def end_of_old_copy_ms(content: Content, now_s: float) -> int | None:
+def end_of_old_copy_ms(content: Content, zone: tzinfo, now_s: float) -> int | None:
     """Return the time of the last line, if the modification time would put the first lines into a
     later year than the last ones. This happens when last year's syslog file is copied."""
     head, written_ms = content.read(0, MARK_BYTES), modified_ms(content, now_s)
-    first = stated_times(head, written_ms)[-1:]
-    if not first or first == stated_times(head, written_ms + 366 * _DAY_MS)[-1:]:
+    first = stated_times(head, written_ms, zone)
+    if not first or first == stated_times(head, written_ms + 366 * _DAY_MS, zone):
         return None
-    last = stated_times(content.before(content.size()), written_ms)
-    return last[-1] if last and first[0] - last[-1] > 183 * _DAY_MS else None
+    last = stated_times(content.before(content.size()), written_ms, zone)
+    return last[-1] if last and max(first) - last[-1] > 183 * _DAY_MS else None
 
 
 def has_day_first(content: Content, encoding: str, zone: tzinfo, now_s: float) -> bool | None:

@@ -157,7 +157,7 @@ class Source:
         """Read and send one portion."""
         content = self.open()
         if self.is_new:
-            self._ended_ms = end_of_old_copy_ms(content, now_s)
+            self._ended_ms = end_of_old_copy_ms(content, self._context.options.zone, now_s)
         reader = self._reader or self._start(content, now_s)
         # Reading the last bytes again in the same call detects a truncation at any moment.
         known = self._window[-MARK_BYTES:]

@@ -431,3 +431,12 @@ def test_the_order_of_day_and_month_applies_to_a_whole_file_and_to_later_runs(ma
     machine.write(["01/12/2026 10:00:00 INFO b"])
     machine.run()
     assert [time.month for time in machine.times] == [11] * 600 + [12]
+
+
+def test_a_file_without_years_stays_in_order_whenever_it_was_copied(machine):
+    machine.write([f"Jan {day} 15:16:01 web cron[1]: job" for day in range(16, 22)])
+    for days in range(8):
+        os.utime(machine.folder / "app.log", (machine.now_s - (367 - days) * 86_400,) * 2)
+        machine.times.clear()
+        machine.run(again=True)
+        assert len({time.year for time in machine.times}) == 1
