@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from datetime import datetime, timezone, tzinfo
 
 from millstream_server.logs.entries.day_order import is_day_first
-from millstream_server.logs.line.line_time import line_time_ns
+from millstream_server.logs.line.line_time import line_time_ns, unformatted_time_ns
 
 _NS_PER_MS = 1_000_000
 # The year 2200. A later time is a misread number.
@@ -22,6 +22,7 @@ class Timeline:
         self._day_first = bool(day_first)
         self._knows_day_order = day_first is not None
         self._zone = zone
+        self._has_format = False
         self._read_ms = 0
         self._minute = -1
         # The zone of the second pass, if the clock passes through ``_minute`` twice.
@@ -39,6 +40,10 @@ class Timeline:
         """Return the time that a line states, or None."""
         now_ns = now_ms * _NS_PER_MS
         time_ns = line_time_ns(text, self._zone, now_ns, self._day_first)
+        if time_ns is not None:
+            self._has_format = True
+        elif not self._has_format:
+            time_ns = unformatted_time_ns(text, self._zone, now_ns, self._day_first)
         if time_ns is None or not 0 < (time_ms := time_ns // _NS_PER_MS) < _TIME_MS_MAX:
             return None
         if time_ms // 60_000 != self._minute:

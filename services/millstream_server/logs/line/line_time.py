@@ -9,7 +9,12 @@ import msgspec
 from millstream_server.logs.line.formats.json_object import Repeated
 from millstream_server.logs.line.formats.table import ALIASES
 from millstream_server.logs.line.formats.text import visible_text
-from millstream_server.logs.line.formats.times import TIME, matched_time_ns, parse_time_ns
+from millstream_server.logs.line.formats.times import (
+    SECOND_NS,
+    TIME,
+    matched_time_ns,
+    parse_time_ns,
+)
 from millstream_server.logs.line.layers import layers_from, recognize
 
 _KEYS = ("time", *ALIASES["time"])
@@ -26,6 +31,13 @@ _NAMED = rf'(?:{"|".join(_KEYS)}|t)="?'
 _BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
 _LATER_PAIR = re.compile(rf" {_NAMED}")
 _MAY_HAVE_TIME = re.compile(r"\d(?:[:.]\d\d?[:.]\d|\d{5}(?:[-T ]\d|\d{3}))")
+_HEADING = re.compile(
+    r"[-=#* ]*+(?:(?:start|end)[-_ ]?(?:date|time)|(?:\w++ )?(?:started|ended|finished|completed))"
+    r"(?: at| on)?:? ++",
+    re.IGNORECASE,
+)
+_EPOCH_AND_DATE = re.compile(r"(?:\S++ ){0,3}?(\d{10}) (\d{4}[-/.]\d\d[-/.]\d\d) ")
+_DAY_NS = 86_400 * SECOND_NS
 
 
 def line_time_ns(
@@ -50,6 +62,24 @@ def line_time_ns(
     if not _MAY_HAVE_TIME.search(text):
         return None
     return _time_in_layers(visible_text(text), zone, reference_ns, day_first)
+
+
+def unformatted_time_ns(text: str, zone: tzinfo, reference_ns: int, day_first: bool) -> int | None:
+    """Return the time of a line whose source has no times that ``line_time_ns`` finds.
+
+    That is the time in a heading which starts or ends a run, or a column of seconds since 1970
+    which the next column confirms. A number alone could be an ID.
+    """
+    time_ns = None
+    if heading := _HEADING.match(text):
+        rest = text[heading.end() :].rstrip("-=#*. ")
+        if found := TIME.fullmatch(rest):
+            time_ns = matched_time_ns(found, zone, reference_ns, day_first)
+    elif columns := _EPOCH_AND_DATE.match(text):
+        epoch_ns, noon_ns = int(columns[1]) * SECOND_NS, parse_time_ns(f"{columns[2]} 12:00:00")
+        if noon_ns and abs(epoch_ns - noon_ns) < 2 * _DAY_NS:
+            time_ns = epoch_ns
+    return time_ns if time_ns and time_ns < reference_ns + _DAY_NS else None
 
 
 def _time_in_layers(

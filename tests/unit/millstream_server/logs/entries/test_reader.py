@@ -199,3 +199,22 @@ def test_resuming_at_any_position_loses_no_line():
 )
 def test_a_source_shows_its_order_of_day_and_month(lines, last):
     assert times(lines, step=7)[-1] == ms(f"{last}T00:00:00Z")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Start-Date: 2025-06-24  14:36:25",
+        "Log started: 2025-06-24  14:36:25",
+        "=== Backup finished at Tue Jun 24 14:36:25 UTC 2025 ===",
+        "- 1750775785 2025.06.24 node7 session closed",
+    ],
+)
+def test_headings_and_columns_date_a_source_that_has_no_other_times(line):
+    assert times([line, "more"]) == [ms("2025-06-24T14:36:25Z")] * 2
+    assert times([INFO, line]) == times([INFO]) * 2
+
+
+def test_a_mentioned_time_or_a_number_does_not_date_a_source():
+    lines = ["Expired: 2020-01-01 00:00:00", "End-Date: 2030-01-01 00:00:00"]
+    assert times([*lines, "order 1234567890 2025-06-24 paid"]) == [ms(NOW)] * 3
