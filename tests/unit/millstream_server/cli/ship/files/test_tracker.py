@@ -307,7 +307,8 @@ def test_unacknowledged_lines_of_a_deleted_file_are_reported_once(machine):
 def test_an_unfinished_line_is_sent_again_only_if_it_grows(machine, encoding):
     steps = {"\ufeffa\nhal": ["a", "hal"], "": [], "f\nb": ["half", "b"], "\nc\n": ["c"]}
     for text, expected in steps.items():
-        machine.write(text.encode(encoding))
+        if text:
+            machine.write(text.encode(encoding))
         assert machine.run() == expected
 
 
