@@ -1,5 +1,8 @@
 """``millstream ship``: collects logs."""
 
+import os
+import shlex
+import shutil
 import socket
 import sys
 from pathlib import Path
@@ -133,4 +136,9 @@ def _files_and_command(inputs: list[str]) -> tuple[list[str], list[str]]:
             raise UsageError("name some files or a command after --, or pipe lines into ship")
     if "--" in inputs or "-" in inputs:
         raise UsageError("ship reads either files, stdin or a command: run it once for each")
+    if inputs and not os.path.lexists(inputs[0]) and shutil.which(inputs[0]):
+        raise UsageError(
+            f"there is no file {inputs[0]}; to run the command, use "
+            f"`millstream ship -- {shlex.join(inputs)}`"
+        )
     return inputs, []

@@ -17,8 +17,8 @@ class Report:
         self.has_failed = False
         self.records = 0
         self.files = 0
-        #: The files of which an earlier run sent a part or all.
-        self.resumed_files = 0
+        #: True if an earlier run sent a part or all of a file.
+        self.has_resumed = False
         self._output = output
         self._printed: set[str] = set()
         self._span_ms: tuple[int, ...] = ()
@@ -59,11 +59,8 @@ class Report:
         origin = f" from {counted(self.files, 'file')}" if self.records else ""
         verb = "would send" if dry_run else "sent"
         output.note(f"{verb} {counted(self.records, 'record')}{origin} to {topic}")
-        if self.resumed_files:
-            output.note(
-                f"skipped the lines of {counted(self.resumed_files, 'file')} that were already "
-                "sent; --again sends them again"
-            )
+        if self.has_resumed:
+            output.note("skipped the lines that were already sent; --again sends them again")
         if self.records and not dry_run:
             since, until = _iso(self._span_ms[0]), _iso(self._span_ms[1] + 1000)
             output.note(f"to see them: millstream search {topic} --since {since} --until {until}")

@@ -232,7 +232,7 @@ class RotatedLog:
             if context.again:
                 source.restart()
             else:
-                context.report.resumed_files += 1
+                context.report.has_resumed = True
         source.open()
 
     # ---- unknown files

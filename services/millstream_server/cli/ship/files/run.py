@@ -17,6 +17,7 @@ from millstream_server.cli.invocation.failures import (
     sentence_of,
 )
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.ship.advice import topic_advice
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.report import Report
 from millstream_server.cli.ship.files.sender import Sender
@@ -47,6 +48,8 @@ def ship_files(
     spare = raise_descriptor_limit() - _RESERVED_DESCRIPTORS
     with ExitStack() as stack:
         sender = stack.enter_context(closing(_connect(invocation, options.topic, follow, report)))
+        if advice := topic_advice(options.topic):
+            report.note(advice)
         store = PositionStore(
             options.state_folder, sender.destination, read_only=invocation.dry_run
         )

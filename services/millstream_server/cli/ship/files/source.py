@@ -3,6 +3,7 @@
 import os
 
 from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.ship.advice import time_advice
 from millstream_server.cli.ship.files.content import Content, FileId, id_of, version_of
 from millstream_server.cli.ship.files.context import Context
 from millstream_server.cli.ship.files.dating import end_of_old_copy_ms, has_day_first, modified_ms
@@ -16,7 +17,6 @@ _MARKS_MAX = 6
 _ENTRY_BYTES_MIN = 64
 #: A line without a line ending is sent, and a deleted file is closed, after this long a silence.
 ABANDONED_S = 10.0
-_AHEAD_MS_MAX = 20 * 60_000
 _START = mark_after(b"", 0)
 
 
@@ -269,8 +269,8 @@ class Source:
                 f"{name}: lines that exceed the topic's max.message.bytes "
                 f"({self._context.sink.record_bytes_max}) are split into several records"
             )
-        if entries[-1].timestamp_ms > self.active_s * 1000 + _AHEAD_MS_MAX:
-            report.warn(f"{name}: some lines have times in the future; check --timezone")
+        if advice := time_advice(name, entries, self.active_s * 1000):
+            report.warn(advice)
 
 
 def _encode(text: str) -> bytes:

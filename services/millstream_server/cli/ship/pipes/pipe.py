@@ -8,6 +8,7 @@ from typing import IO
 from millstream.logging.line import Headers
 from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.ship.advice import time_advice
 from millstream_server.cli.ship.pipes.spool_sender import SpoolSender
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
@@ -37,6 +38,7 @@ class Pipe:
         self._decompressor = Decompressor()
         self._last_line_s = 0.0
         self._reported_splits = 0
+        self._has_reported_times = False
 
     @property
     def is_open(self) -> bool:
@@ -85,6 +87,9 @@ class Pipe:
 
     def _send(self, entries: list[Entry]) -> None:
         self._sender.send(entries, self._headers)
+        if not self._has_reported_times and (advice := time_advice(self.name, entries, now_ms())):
+            self._has_reported_times = True
+            self._sender.warn(advice)
         if (splits := self._reader.splits) > 2 * self._reported_splits:
             self._reported_splits = splits
             self._sender.warn(

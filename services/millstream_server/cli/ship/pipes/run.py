@@ -12,6 +12,7 @@ from time import monotonic
 
 from millstream_server.cli.invocation.failures import Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.ship.advice import topic_advice
 from millstream_server.cli.ship.options import ShipOptions
 from millstream_server.cli.ship.pipes.child import Child
 from millstream_server.cli.ship.pipes.command_name import service_of_command
@@ -30,6 +31,8 @@ def ship_stdin(invocation: Invocation, options: ShipOptions, spool_bytes: int) -
     """Send stdin until it ends. After a signal, its writer has some time to log its shutdown."""
     signals = StopSignals()
     sender = SpoolSender(invocation, options, spool_bytes, signals)
+    if advice := topic_advice(options.topic):
+        invocation.output.note(advice)
     with signals, io.FileIO(sys.stdin.fileno(), closefd=False) as file:
         grace_s = 0 if file.isatty() or file.seekable() else _GRACE_S
         _read([Pipe("stdin", file, EntryReader(options.zone), sender)], sender, signals, grace_s)

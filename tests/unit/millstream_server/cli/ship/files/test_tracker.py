@@ -441,3 +441,9 @@ def test_a_file_without_years_stays_in_order_whenever_it_was_copied(machine):
         machine.times.clear()
         machine.run(again=True)
         assert len({time.year for time in machine.times}) == 1
+
+
+def test_a_future_time_among_other_times_is_reported(machine):
+    machine.write(["2150-01-01 00:00:00 INFO a", *TIMED])
+    machine.run()
+    assert "times in the future" in machine.messages

@@ -135,6 +135,7 @@ def test_ship_dies_by_the_signal_that_killed_its_command(ship, cluster):
         ("-- ./missing", 127, "cannot run ./missing"),
         ("-- /", 126, "cannot run /"),
         ("--", 2, "a command must follow"),
+        ("sh job.sh", 2, "millstream ship -- sh job.sh"),
         ("app.log -- true", 2, "either files"),
         ("-t a/b -- true", 2, "has characters other than"),
         ("--dry-run -- false", 0, "would run false"),
@@ -232,3 +233,11 @@ def test_gaps_are_reported_on_stderr_and_in_the_topic(ship, cluster, tmp_path):
     for reason in ("the spool was corrupt", "the gzip data is incomplete"):
         assert reason in run.stderr()
         assert reason in str(cluster.values("logs"))
+
+
+def test_future_times_and_a_topic_outside_the_log_topics_are_explained(ship, cluster):
+    cluster.create_topic("shop")
+    run = ship("-t", "shop")
+    assert run.finish(b"2150-01-01 00:00:00 INFO a\n" * 3) == 0
+    assert run.stderr().count("times in the future") == 1
+    assert "@logs covers shop only if" in run.stderr()
