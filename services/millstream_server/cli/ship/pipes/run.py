@@ -83,6 +83,7 @@ def _occupy_standard_descriptors() -> None:
 
 
 def _read(pipes: list[Pipe], sender: SpoolSender, signals: StopSignals, grace_s: float) -> None:
+    sender.begin()
     deadline_s = float("inf")
     while pipes and not signals.is_forced and monotonic() < deadline_s:
         pipes = _read_once(pipes, _POLL_S)

@@ -21,6 +21,7 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.ship.options import ShipOptions
+from millstream_server.cli.ship.pipes.run_marker import RunMarker
 from millstream_server.cli.ship.pipes.stop_signals import StopSignals
 from millstream_server.logs.entries.reader import Entry
 
@@ -57,6 +58,7 @@ class SpoolSender:
         self._shipper = Shipper(self._config, ProblemReporter(self.warn))
         assert self._shipper.spool is not None
         self._spool = self._shipper.spool
+        self._marker = RunMarker(options.state_folder / "running", self._config.destination)
         self._pauses = ProblemReporter(self.warn)
         self._count = self._lost = self._spool_gaps = self._settled = 0
         self._has_gaps = False
@@ -64,6 +66,17 @@ class SpoolSender:
         if not invocation.dry_run and self._shipper.finds_abandoned_lines():
             self._note(f"sending the lines that an earlier run left in {self._spool.directory}")
             self._shipper.flush(0)
+
+    def begin(self) -> None:
+        """Report the runs that were killed, which does not fail this run. Call this before reading."""
+        if self._invocation.dry_run:
+            return
+        self._marker.create()
+        for process_id in self._marker.take_killed():
+            self._announce_gap(
+                f"possible gap: an earlier `millstream ship` (process {process_id}) was killed, so "
+                "any lines that had not reached its spool are lost"
+            )
 
     def send(self, entries: Sequence[Entry], headers: Headers = ()) -> None:
         """Write entries to the spool. This blocks while the spool is full."""
@@ -88,6 +101,9 @@ class SpoolSender:
     def report_gap(self, reason: str) -> None:
         """Report missing lines on stderr and in the topic."""
         self._has_gaps = True
+        self._announce_gap(reason)
+
+    def _announce_gap(self, reason: str) -> None:
         self.warn(reason)
         message = f"log lines may be missing here: {reason}"
         notice = {"level": "WARNING", "logger": "millstream.ship", "message": message}
@@ -111,11 +127,14 @@ class SpoolSender:
         if self._invocation.dry_run:
             self._note(f"would send {counted(self._count, 'record')} to {topic}")
             return EXIT_FAILED if self._has_gaps else EXIT_OK
+        if not (shipper.in_memory or self._lost):
+            self._marker.remove()
         self._wait_for_delivery()
         if self.report_spool_gaps():
             self._wait_for_delivery()
         self._use_reserve_if_stopping()
         shipper.stop(0)
+        self._marker.remove()
         if self._lost:
             self.warn(f"lost {counted(self._lost, 'record')} for which the spool had no space")
         if shipper.rejected:

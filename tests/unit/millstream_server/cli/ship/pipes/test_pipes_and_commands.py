@@ -193,8 +193,12 @@ def test_later_runs_deliver_once_what_runs_in_an_outage_left(ship, cluster, tmp_
     killed.process.kill()
     killed.finish()
     cluster.brokers[0].start()
-    assert [run.finish(b"later") for run in (ship(), ship())] == [0, 0]
-    assert sorted(cluster.values("logs")) == [b"command", b"killed", b"later", b"later", b"piped"]
+    runs = ship(), ship()
+    assert [run.finish(b"later") for run in runs] == [0, 0]
+    *lines, notice = sorted(cluster.values("logs"))
+    assert lines == [b"command", b"killed", b"later", b"later", b"piped"]
+    assert f"(process {killed.process.pid}) was killed" in notice.decode()
+    assert sum(run.stderr().count("possible gap") for run in runs) == 1
     assert not spooled(tmp_path)
 
 
