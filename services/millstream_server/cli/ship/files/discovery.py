@@ -76,6 +76,16 @@ class Listing:
             }
         return self._inodes[folder].get(inode)
 
+    def find_below(self, live_path: str, inode: int) -> File | None:
+        """Return a file that was rotated into a subfolder, as by logrotate's ``olddir``."""
+        folder, name = os.path.split(live_path)
+        for subfolder in glob.iglob(os.path.join(glob.escape(folder), "*", "")):
+            for path in self._list(os.path.realpath(subfolder)).get(name, ()):
+                is_rotated = os.path.basename(path) != name
+                if is_rotated and (status := self._status(path)) and status.st_ino == inode:
+                    return File(path, status, None)
+        return None
+
     def _expand(self, pattern: str) -> Iterator[str]:
         if os.path.isdir(pattern):
             pattern = os.path.join(glob.escape(pattern), "**", "*")

@@ -14,6 +14,7 @@ from millstream_server.cli.ship.files.dating import stated_times
 from millstream_server.cli.ship.files.discovery import File, Listing, Match, age_order
 from millstream_server.cli.ship.files.docker import container_name
 from millstream_server.cli.ship.files.names import (
+    live_name,
     rotation_number,
     service_of_path,
     without_compression,
@@ -82,6 +83,7 @@ class RotatedLog:
             if source.position.missing_since_s is None and source not in self._sought:
                 inode = source.position.version.inode
                 file = by_inode.get(inode) or listing.find(os.path.dirname(self._live_path), inode)
+                file = file or listing.find_below(self._live_path, inode)
                 with self._using(source):
                     self._locate(source, file, now_s)
 
@@ -183,7 +185,8 @@ class RotatedLog:
             # A new file may have been given the inode of a deleted one.
             may_be_rotated = position.path in (path, self._live_path) or rotation_number(path)
             is_related = position.is_distinctive or not has_changed
-            is_related = is_related or bool(may_be_rotated and file in self._files)
+            has_name = live_name(os.path.basename(path)) == os.path.basename(self._live_path)
+            is_related = is_related or bool(may_be_rotated and has_name)
             if id_of(status) in self._context.claimed or not is_related:
                 raise ContentChanged
             source.claim(status)

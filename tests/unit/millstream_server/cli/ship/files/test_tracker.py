@@ -447,3 +447,14 @@ def test_a_future_time_among_other_times_is_reported(machine):
     machine.write(["2150-01-01 00:00:00 INFO a", *TIMED])
     machine.run()
     assert "times in the future" in machine.messages
+
+
+@pytest.mark.parametrize("pattern", ["*.log", "**/*"])
+def test_a_file_that_was_rotated_into_a_subfolder_is_finished(machine, pattern):
+    machine.write(["a"])
+    machine.run(pattern)
+    machine.write(["b"])
+    os.renames(machine.folder / "app.log", machine.folder / "old/app.log.1")
+    machine.write(["c"])
+    assert [machine.run(pattern), machine.run(pattern)] == [["b", "c"], []]
+    assert machine.messages == ""
