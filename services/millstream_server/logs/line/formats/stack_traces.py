@@ -3,11 +3,12 @@
 import re
 
 #: Every stack trace contains one of these, like the mark of a format.
-STACK_TRACE_MARKS = ("(most recent call last)", "at ", "goroutine ")
+STACK_TRACE_MARKS = ("(most recent call last)", "at ", "goroutine ", ".go:")
 # Python's heading, the line before a frame of Java, .NET or JavaScript, or Go's first goroutine.
 _START = re.compile(
     r"^(?:(?: *+\+ Exception Group )?Traceback \(most recent call last\):"
     r"|.*+\n[ \t]++at \S"
+    r"|\S++\n\t\S+\.go:\d++$"  # zap writes only frames.
     r"|(?:(?:panic|fatal error): .*+\n(?:.*+\n){0,4}?)?goroutine \d++ \[)",
     re.MULTILINE,
 )

@@ -511,6 +511,25 @@ FORMATS: tuple[Format, ...] = (
         samples=(Sample("TypeError: no stock\n    at pay (cart.js:3:9)", "error", {}),),
     ),
     TextFormat(
+        name="node",
+        title="Crashes of Node.js",
+        pattern=r"(?=(?:/|node:|file:)(?:[^\n]*+\n){2}[ \t]*+\^++\n++\w*?(?P<level>Error)\b)",
+        samples=(Sample("/cart.js:3\npay()\n^\n\nTypeError: no stock", "error", {}),),
+    ),
+    TextFormat(
+        name="java-util-logging",
+        title="java.util.logging",
+        pattern=r"(?P<time>[A-Z][a-z]{2} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M) "
+        rf"(?P<logger>\S++)(?: \S++)?\r?\n(?P<level>{_UPPER}): ",
+        samples=(
+            Sample(
+                "Jan 31, 2026 12:00:00 PM shop.Cart pay\nSEVERE: no stock",
+                "error",
+                _MESSAGE | {"time": "Jan 31, 2026 12:00:00 PM"},
+            ),
+        ),
+    ),
+    TextFormat(
         name="panic",
         title="Panics of Go and Rust",
         mark="panic",
