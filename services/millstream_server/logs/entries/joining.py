@@ -51,13 +51,25 @@ _CLAUSES = (
 )
 _SQL_CLAUSE = re.compile(rf"(?:{_CLAUSES}|{_CLAUSES.lower()})\b|\)")
 _CLOSING = re.compile(r"[\])}]+[,;]?$")
+_LOGURU_FRAME = '> File "'
+_ZAP = re.compile(r"\S++\t(?:WARN|ERROR|D?PANIC|FATAL)\t")
+_ZAP_FUNCTION = re.compile(r"[\w/-]++\.[\w./%()*\[\]-]++$")
+# java.util.logging writes the level and the message on a second line.
+_JAVA_HEADER = re.compile(r"\w{3} \d\d, \d{4} \d\d?:\d\d:\d\d [AP]M \S++(?: \S++)?$")
+_JAVA_LEVEL = re.compile(r"(?:SEVERE|WARNING|INFO|CONFIG|FINE|FINER|FINEST): ")
+# Node.js begins a crash with a location, a line of code and a caret.
+_NODE_LOCATION = re.compile(r"(?:node:[\w/]++|(?:file:)?/\S*\.[cm]?[jt]s):\d++$")
+_NODE_ERROR = re.compile(r"\w*Error\b")
 _SLOW_QUERY = "# Time: "
 # Matches every line that starts a trace or that may continue an ordinary line.
 _ANY_SIGN = re.compile(
     "|".join(
         (
             r"[\s\x1b]|[\w$.]*(?:Exception|Error|Throwable)",
-            *(sign.pattern for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE)),
+            *(
+                sign.pattern
+                for sign in (_TRACE_PART, _GOROUTINE, _SQL_CLAUSE, _JAVA_HEADER, _NODE_LOCATION)
+            ),
             *map(re.escape, (*_GO, *_UNCAUGHT, _SLOW_QUERY)),
         )
     )
@@ -118,6 +130,11 @@ class Joiner:
         start = _start_of(text)
         if self._start.startswith(_SLOW_QUERY):
             return not start.startswith(_SLOW_QUERY)
+        if self._count == 1 and _JAVA_LEVEL.match(start) and _JAVA_HEADER.match(self._start):
+            self._start = start
+            return True
+        if not has_time and self._is_logger_or_runtime_part(start):
+            return True
         if _PYTHON.match(start):
             is_chained = self._trace is _Trace.PYTHON_CHAIN or start.startswith("Stack")
             return (is_chained or self._announces_trace()) and self._enter(_Trace.PYTHON_FRAMES)
@@ -144,6 +161,20 @@ class Joiner:
         if _CLOSING.match(start):
             return self._count > 1
         return self._continues_message(start)
+
+    def _is_logger_or_runtime_part(self, start: str) -> bool:
+        """Return True for a line that only loguru, zap or Node.js writes in a stack trace."""
+        if self._trace is _Trace.PYTHON_FRAMES:
+            return start.startswith(_LOGURU_FRAME)
+        if not _NODE_LOCATION.match(self._start):
+            return bool(_ZAP.match(self._start) and _ZAP_FUNCTION.match(start))
+        if self._count == 1:
+            return not (
+                _LEVEL.match(start) or _STRUCTURED.match(start) or _NODE_LOCATION.match(start)
+            )
+        if self._count == 3 and self._previous.endswith("^") and _NODE_ERROR.match(start):
+            return self._enter(_Trace.MESSAGE)
+        return start.startswith(("^", "Node.js v")) and self._enter(_Trace.NONE)
 
     def _continues_indented(self, start: str, has_time: bool) -> bool:
         if start == _PYTHON_GROUP_END:
@@ -201,9 +232,15 @@ def are_unrelated(only_line: str, text: str) -> bool:
         _ANY_SIGN.match(text, 0, _EXAMINED_CHARS)
         or _ANY_SIGN.match(only_line, 0, _EXAMINED_CHARS)
         or ":  " in text
+        or "\t" in only_line
         or " call last):" in text
         or " call last):" in only_line
     )
+
+
+def is_trace_line(text: str) -> bool:
+    """Return True for the heading of a Python traceback, and for a frame."""
+    return bool(_PYTHON.match(text) or _FRAME.match(text))
 
 
 def _start_of(text: str) -> str:

@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Hashable
 from datetime import UTC, tzinfo
+from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -12,7 +13,13 @@ from millstream_server.logs.entries.containers import (
     container_line,
     headers_bytes,
 )
-from millstream_server.logs.entries.joining import Joiner, are_unrelated, surely_starts_entry
+from millstream_server.logs.entries.envelopes import Envelope, envelope_of, may_have_trace
+from millstream_server.logs.entries.joining import (
+    Joiner,
+    are_unrelated,
+    is_trace_line,
+    surely_starts_entry,
+)
 from millstream_server.logs.entries.lines import LineSplitter, NumberedLine, split_point
 from millstream_server.logs.entries.timeline import Timeline
 
@@ -24,6 +31,8 @@ QUIET_S = 1.0
 _DELAY_MS_MAX = 2000
 _DELAY_BYTES_MAX = 4 * 1024 * 1024
 _BLANK_LINES_MAX = 5
+# The stack traces of this many senders may be interleaved.
+_TRACES_MAX = 8
 
 
 class Entry(NamedTuple):
@@ -45,6 +54,9 @@ class _Draft:
     joiner: Joiner | None = None
     blank_lines = ""
     last_offset = 0
+    # The envelopes of the first and the last line, if ``lines`` holds their messages.
+    envelope: Envelope | None = None
+    last_envelope: Envelope | None = None
 
     def __init__(self, offset: int, text: str, time_ms: int | None, now_ms: int) -> None:
         self.offset = offset
@@ -52,6 +64,10 @@ class _Draft:
         self.size = len(text)
         self.time_ms = time_ms
         self.arrived_ms = now_ms
+
+    def open_envelope(self, envelope: Envelope) -> None:
+        """Replace the only line by its message, in the stream of its sender."""
+        self.envelope, self.stream, self.lines = envelope, envelope.sender, [envelope.message]
 
 
 class EntryReader:
@@ -84,6 +100,8 @@ class EntryReader:
         # By stream, the draft that may continue, and the pieces of an unfinished line.
         self._open: dict[Hashable, _Draft] = {}
         self._partial: dict[Hashable, _Draft] = {}
+        # The senders of envelopes that are writing a stack trace.
+        self._traces: list[Hashable] = []
 
     @property
     def position(self) -> int:
@@ -121,14 +139,54 @@ class EntryReader:
         return self.flush(now_ms)
 
     def _add_lines(self, lines: list[NumberedLine], now_ms: int) -> None:
-        self._timeline.preview(map(itemgetter(1), lines), now_ms)
+        portion = "\n".join(map(itemgetter(1), lines))
+        self._timeline.preview(portion, now_ms)
+        has_traces = bool(self._traces) or may_have_trace(portion)
         read_time = self._timeline.read
         for offset, text in lines:
             draft = _Draft(offset, text, read_time(text, now_ms), now_ms)
             if wrapped := container_line(text):
                 self._add_wrapped(draft, wrapped)
-            else:
+            elif not (has_traces and self._add_enveloped(draft)):
                 self._add(draft)
+
+    def _add_enveloped(self, line: _Draft) -> bool:
+        """Add a line of syslog or the journal if its sender is writing a stack trace."""
+        text = line.lines[0]
+        if not (self._traces or may_have_trace(text)):
+            return False
+        for sender in list(self._traces):
+            draft = self._open.get(sender)
+            if not (draft and _are_close(draft, line)) or len(self._traces) > _TRACES_MAX:
+                self._open.pop(sender, None)
+                self._traces.remove(sender)
+        if (envelope := envelope_of(text)) is None:
+            return False
+        sender, is_trace = envelope.sender, is_trace_line(envelope.message)
+        if sender not in self._traces:
+            if not is_trace:
+                return False
+            self._traces.append(sender)
+            self._reopen_last_line(sender, line)
+        self._open.pop(None, None)
+        line.open_envelope(envelope)
+        self._add(line)
+        if self._open.get(sender) is line and not is_trace and len(line.lines) == 1:
+            self._traces.remove(sender)
+            line.stream, line.envelope, line.lines = None, None, [text]
+            self._open[None] = self._open.pop(sender)
+        return True
+
+    def _reopen_last_line(self, sender: Hashable, line: _Draft) -> None:
+        """Let a stack trace join the sender's last line, if that is still held."""
+        for draft in islice(reversed(self._drafts), _TRACES_MAX):
+            envelope = draft.envelope or envelope_of(draft.lines[0])
+            if envelope and envelope.sender == sender:
+                is_plain = draft.stream is None or draft.envelope
+                if is_plain and len(draft.lines) == 1 and _are_close(draft, line):
+                    draft.open_envelope(envelope)
+                    self._open[sender] = draft
+                return
 
     def _add_wrapped(self, draft: _Draft, wrapped: Wrapped) -> None:
         draft.stream, text, draft.prefix, draft.headers, is_partial = wrapped
@@ -172,12 +230,13 @@ class EntryReader:
         joiner = draft.joiner = draft.joiner or Joiner(draft.lines[0], self._states_time(draft))
         if joiner.reveals_crash(text):
             line.lines.insert(0, draft.lines.pop().rpartition("\n")[2])
-            line.offset = draft.last_offset
+            line.offset, line.envelope = draft.last_offset, draft.last_envelope
             return False
         if not joiner.accepts(text, self._states_time(line)):
             return False
         draft.lines.append(draft.blank_lines + text)
         draft.size, draft.blank_lines, draft.last_offset = size, "", line.offset
+        draft.last_envelope = line.envelope
         return True
 
     def _states_time(self, draft: _Draft) -> bool:
@@ -205,6 +264,8 @@ class EntryReader:
         times = self._timeline.complete(stated, arrivals, following_ms)
         entries = []
         for draft, time_ms in zip(taken, times, strict=True):
+            if draft.envelope:
+                draft.lines = [draft.envelope.extended(draft.lines[1:])]
             value = (draft.prefix + "\n".join(draft.lines)).encode("utf-8", "replace")
             limit = self._bytes_max
             if draft.headers and len(value) > limit // 2:
@@ -217,3 +278,9 @@ class EntryReader:
                 start = end
             entries.append(Entry(value[start:], time_ms, draft.headers))
         return entries
+
+
+def _are_close(first: _Draft, second: _Draft) -> bool:
+    if first.time_ms is None or second.time_ms is None:
+        return True
+    return abs(first.time_ms - second.time_ms) <= _DELAY_MS_MAX

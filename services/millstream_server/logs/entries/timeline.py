@@ -1,6 +1,5 @@
 """Gives each entry of one source a timestamp, using the entries around it."""
 
-from collections.abc import Iterable
 from datetime import datetime, timezone, tzinfo
 
 from millstream_server.logs.entries.day_order import is_day_first
@@ -30,10 +29,10 @@ class Timeline:
         self._last_ms = 0
         self._last_arrived_ms = -_INHERITANCE_MS
 
-    def preview(self, lines: Iterable[str], now_ms: int) -> None:
+    def preview(self, text: str, now_ms: int) -> None:
         """Learn the order of day and month from the lines that are read next."""
         if not self._knows_day_order:
-            order = is_day_first("\n".join(lines), self._zone, now_ms)
+            order = is_day_first(text, self._zone, now_ms)
             self._day_first, self._knows_day_order = bool(order), order is not None
 
     def read(self, text: str, now_ms: int) -> int | None:

@@ -36,6 +36,9 @@ example.com/shop.(*Cart).Pay(0x0, {0x4b, 0x3})
 created by main.main in goroutine 1
 \t/src/main.go:8 +0x1d
 exit status 2"""
+NODE = "/a.js:1\npay()\n^\n\nError: no stock\n    at f (/a.js:1:2)\n\nNode.js v20.20.2"
+JAVA_HEADER = "Jan 05, 2026 9:32:46 PM shop.Cart pay"
+ZAP = f"{NOW}\tERROR\tm.go:7\tboom\nmain.main\n\t/m.go:7\nnet/http.(*conn).serve\n\t/s.go:2"
 PG = "2026-01-05 08:00:00.123 UTC [71] app@shop "
 ENTRIES = {
     "python": [f"{ERROR}\n{PYTHON}", f"{WARNING}\n{PYTHON}", f"{ERROR}\n{CRASH}", INFO],
@@ -50,6 +53,14 @@ ENTRIES = {
     "bare java": [JAVA, JAVA],
     "go": [INFO, GO, "starting again", GO, GO],
     "node": [INFO, "TypeError: x\n    at f (/a.js:1:2) {\n  code: 7\n}", "listening"],
+    "node crash": ["start", NODE, "start"],
+    "java.util.logging": [
+        f"{JAVA_HEADER}\nSEVERE: boom\n{JAVA}",
+        f"{JAVA_HEADER}\nINFO: a",
+        "INFO: b",
+    ],
+    "loguru": [ERROR + "\n" + CRASH.replace("  File", "\n> File"), INFO],
+    "zap": [ZAP, "done"],
     "postgresql": [
         f"{PG}ERROR:  syntax error\n{PG}STATEMENT:  SELECT a\n\tFROM b\n\t\n\tWHERE",
         f"{PG}LOG:  checkpoint",
@@ -218,3 +229,23 @@ def test_headings_and_columns_date_a_source_that_has_no_other_times(line):
 def test_a_mentioned_time_or_a_number_does_not_date_a_source():
     lines = ["Expired: 2020-01-01 00:00:00", "End-Date: 2030-01-01 00:00:00"]
     assert times([*lines, "order 1234567890 2025-06-24 paid"]) == [ms(NOW)] * 3
+
+
+def syslog(text, pid):
+    return f"Jan  5 08:00:00 web app[{pid}]: {text}"
+
+
+def journal(text, pid):
+    return json.dumps({"MESSAGE": text, "PRIORITY": "6", "_PID": str(pid)})
+
+
+@pytest.mark.parametrize("wrap", [syslog, journal])
+def test_a_stack_trace_is_joined_in_the_envelope_of_its_first_line(wrap):
+    java = JAVA.replace("for this item\n", "")
+    entries = [f"{ERROR}\n{PYTHON}{CAUSE}{PYTHON}", WARNING, CRASH, java, "table:", "  row"]
+    lines, expected = "\n".join(entries).split("\n"), [wrap(entry, 1) for entry in entries]
+    assert texts("\n".join(wrap(line, 1) for line in lines), 50) == expected
+    other = wrap("  tick", 2)
+    mixed = texts("".join(f"{wrap(line, 1)}\n{other}\n" for line in lines))
+    assert [text for text in mixed if text != other] == expected
+    assert mixed.count(other) == len(lines)

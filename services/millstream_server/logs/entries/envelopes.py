@@ -1,0 +1,53 @@
+"""Opens the lines of syslog files and the journal, so that a stack trace can be joined."""
+
+import json
+import re
+from typing import NamedTuple
+
+from millstream_server.logs.line.layers import recognize
+
+# A joined entry keeps only its first envelope, so lines that differ in these are not joined.
+_SENDER_FIELDS = {
+    "journald": ("_HOSTNAME", "_SYSTEMD_UNIT", "SYSLOG_IDENTIFIER", "_PID", "PRIORITY"),
+    "rfc3164": ("host", "service", "pid", "priority"),
+    "rfc5424": ("host", "service", "pid", "priority"),
+}
+_MESSAGE = re.compile(r'"MESSAGE" ?: ?"(?:[^"\\]++|\\.)*+(?=")')
+# rsyslog writes a tab as #011.
+_TAB = "#011"
+_FRAME = re.compile(r"at (?:(?<=  at )|(?<=\tat )|(?<=\\tat )|(?<=#011at ))")
+
+
+class Envelope(NamedTuple):
+    """A line that carries one line of a process's output."""
+
+    text: str
+    sender: tuple[str, ...]
+    message: str
+    # The index in ``text`` at which the message ends.
+    end: int
+
+    def extended(self, lines: list[str]) -> str:
+        """Return the text, with more lines in its message."""
+        more = "".join(f"\n{line}" for line in lines)
+        if self.end < len(self.text):
+            more = json.dumps(more, ensure_ascii=False)[1:-1]
+        return self.text[: self.end] + more + self.text[self.end :]
+
+
+def may_have_trace(text: str) -> bool:
+    """Return False if no envelope in a text begins a stack trace. This is the fast path."""
+    return " call last):" in text or _FRAME.search(text) is not None
+
+
+def envelope_of(text: str) -> Envelope | None:
+    """Return a line's envelope, or None if it has none."""
+    layer = recognize(text)
+    if layer is None or layer.inner is None or layer.format.name not in _SENDER_FIELDS:
+        return None
+    sender = tuple(str(layer.fields.get(name)) for name in _SENDER_FIELDS[layer.format.name])
+    if layer.format.name == "journald":
+        found = _MESSAGE.search(text)
+        return Envelope(text, sender, layer.inner, found.end()) if found else None
+    message = layer.inner.replace(_TAB, "\t", 1) if layer.inner.startswith(_TAB) else layer.inner
+    return Envelope(text, sender, message, len(text))
