@@ -68,7 +68,7 @@ class SpoolSender:
             self._shipper.flush(0)
 
     def begin(self) -> None:
-        """Report the runs that were killed, which does not fail this run. Call this before reading."""
+        """Report killed runs, which does not fail this run. Call this before reading."""
         if self._invocation.dry_run:
             return
         self._marker.create()
