@@ -99,6 +99,9 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     for field in _FROM_MESSAGE if shown and "=" in line.free_text else ():
         if field.name not in core:
             _fill(core, field, field.locate_in_pairs(line))
+    parts = line.message_and_trace()
+    if parts and "exception" not in core and core.get(MESSAGE) == line.messages()[0]:
+        core[MESSAGE], core["exception"] = parts
     if (level := level_name(line, LEVEL)) is not None:
         core[LEVEL.name] = _text(level)
     if (rank := line_rank(line, LEVEL)[0]) is not None:
@@ -137,7 +140,7 @@ def _shown_layers(line: Line) -> list[Layer]:
 def _take_core_fields(layer: Layer, core: dict[str, Any], timestamp_ms: int | None) -> Fields:
     """Add a layer's values for the fields that ``core`` lacks. Returns the layer's other fields."""
     other = layer.fields.copy()
-    for key in (layer.inner_key, *layer.format.routine):
+    for key in (layer.inner_key, *layer.lifted_keys, *layer.format.routine):
         if key in other:
             del other[key]
     # A message that is an object or an array stays whole, and so do the aliases beside it.

@@ -5,7 +5,11 @@ from typing import Any
 
 from millstream_server.logs.line.formats.json_object import Repeated, parse_object
 from millstream_server.logs.line.formats.pairs import parse_pairs
-from millstream_server.logs.line.formats.stack_traces import STACK_TRACE_MARKS, stack_trace_in
+from millstream_server.logs.line.formats.stack_traces import (
+    STACK_KEY,
+    STACK_TRACE_MARKS,
+    stack_trace_in,
+)
 from millstream_server.logs.line.formats.table import ALIASES, TEXT_FORMATS
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.layers import (
@@ -126,6 +130,15 @@ class Line:
         texts += [visible_text(layer.inner) for layer in self.layers if layer.inner is not None]
         return texts[::-1]
 
+    def message_and_trace(self) -> tuple[str, ...]:
+        """Return the two parts of a text's message if a stack trace follows it, or else ``()``."""
+        if "\n" not in self.free_text or self.own_fields:
+            return ()
+        whole = self.messages()[0]
+        if (trace := stack_trace_in(whole)) and (message := whole.removesuffix(trace).rstrip()):
+            return message, trace
+        return ()
+
     def texts(self) -> Iterator[str]:
         """Yield the texts in which words are searched: every value of a JSON object or else the
         whole text, the headers except ``labels``, and the values that escapes hide in these."""
@@ -174,6 +187,8 @@ class Field:
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
         self._headers = {name.removeprefix(_HEADERS) for name in self.names}
+        if name == _EXCEPTION:
+            self._headers.remove(STACK_KEY)
         self._headers_beside_value = (name.removeprefix(_HEADERS),)
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
@@ -212,7 +227,8 @@ class Field:
         for name, keys in self._names_and_keys if roots else ():
             for root, path in roots:
                 if type(root) is not dict or not root.keys().isdisjoint(keys):
-                    found += _locate_in(root, path, name)
+                    values = _locate_in(root, path, name)
+                    found += _stack_traces(values) if name == STACK_KEY != self.name else values
             if found and not every_alias and _has_value(found):
                 break
         return found
@@ -282,12 +298,14 @@ class Field:
         texts = [as_text(value) for value, _ in found if type(value) is not dict]
         if "\\" in line.text:  # Readers do not see a line break at the end of a value.
             texts += [text.rstrip("\r\n") for text in texts if text.endswith("\n")]
-        return line.messages() + texts if self.name == MESSAGE else texts
+        if self.name == MESSAGE:
+            return [*line.message_and_trace()[:1], *line.messages(), *texts]
+        return texts
 
     def shown_texts(self, line: Line) -> list[str]:
         """Return the distinct values under which a line is counted."""
-        if self.name == MESSAGE and (messages := line.messages()):
-            return messages[:1]
+        if self.name == MESSAGE and (messages := line.message_and_trace() or line.messages()):
+            return [messages[0]]
         found = self._locate(line, every_reading=False)
         return list({as_text(value): 0 for value, _ in found if type(value) is not dict})
 
@@ -331,6 +349,10 @@ def _values(root: Any) -> Iterator[str]:
             pending += value
         else:
             yield as_text(value)
+
+
+def _stack_traces(found: list[Located]) -> list[Located]:
+    return [(value, path) for value, path in found if type(value) is str and stack_trace_in(value)]
 
 
 def _has_value(found: list[Located]) -> bool:

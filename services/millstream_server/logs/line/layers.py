@@ -10,10 +10,11 @@ from typing import Any
 
 import msgspec
 
-from millstream_server.logs.line.formats.json_object import parse_object
+from millstream_server.logs.line.formats.json_object import gathered, parse_object
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import parse_logfmt, parse_pairs
-from millstream_server.logs.line.formats.rows import Format, TextFormat
+from millstream_server.logs.line.formats.rows import Format, JsonFormat, TextFormat
+from millstream_server.logs.line.formats.stack_traces import stack_trace_in
 from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
 from millstream_server.logs.line.formats.text import visible_text
 
@@ -27,7 +28,9 @@ JSON = Format(name="json", title="JSON", samples=())
 #: A text that consists of pairs, of which one is its message.
 LOGFMT = Format(name="logfmt", title="logfmt", samples=())
 _MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
-_JSON_WRAPPERS = [(row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper]
+_KEYED_ROWS = [
+    (row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper or row.lifted
+]
 _CODES = {row.name: row.codes for row in TEXT_FORMATS if row.codes}
 
 
@@ -42,6 +45,8 @@ class Layer(msgspec.Struct):
     inner_key: str | None = None
     #: The level that a code stands for, such as an HTTP status.
     rank: int | None = None
+    #: The keys whose content was lifted into other fields.
+    lifted_keys: tuple[str, ...] = ()
 
 
 def unwrap(text: str) -> Layer | None:
@@ -97,13 +102,45 @@ def _may_hold(outer: Layer, wrapper: Layer) -> bool:
 
 def object_layer(fields: dict[str, Any]) -> Layer:
     """Return the layer for the members of a JSON object."""
-    for key, keys, row in _JSON_WRAPPERS:
+    for key, keys, row in _KEYED_ROWS:
         if key in fields and fields.keys() >= keys:
+            if row.lifted:
+                return _lifted_layer(row, fields) or _with_message(JSON, fields)
             if key == BYTES_KEY and type(fields[key]) is list:
                 fields[key] = _from_bytes(fields[key])
             if type(fields[key]) is str:
                 return Layer(row, fields, fields[key], key)
     return _with_message(JSON, fields)
+
+
+def _lifted_layer(row: JsonFormat, fields: dict[str, Any]) -> Layer | None:
+    """Add a logger's nested fields to the top level. Returns None if the object lacks any."""
+    lifted: dict[str, Any] = {}
+    for name, path in row.lifted.items():
+        value: Any = fields
+        for key in path:
+            if type(value) is not dict or key not in value:
+                return None
+            value = value[key]
+        if name == "*":
+            if type(value) is not dict:
+                return None
+            lifted |= value
+        elif value not in (None, {}):
+            lifted[name] = value
+    if row.trace_key and "exception" in lifted and type(text := fields[row.trace_key]) is str:
+        # An exception that was never raised has no frames, and is only the last line.
+        text = text.rstrip()
+        lifted["exception"] = stack_trace_in(text) or text.rpartition("\n")[2]
+    # A collector may have added the same names, and neither value may be lost.
+    added = [
+        (name, value)
+        for name, value in lifted.items()
+        if type(value) is not str or fields.get(name) != value
+    ]
+    layer = _with_message(JSON, gathered([*fields.items(), *added]))
+    layer.lifted_keys = row.keys
+    return layer
 
 
 def _with_message(row: Format, fields: dict[str, Any]) -> Layer:
@@ -145,6 +182,10 @@ def _text_layer(text: str, *, only_wrappers: bool) -> Layer | None:
             if "_pairs" in pattern.groupindex and found["_pairs"]:
                 fields = parse_pairs(found["_pairs"])[0] | fields
             inner = fields.pop(MESSAGE, None) or text[found.end() :]
+            if "_json" in pattern.groupindex and found["_json"]:
+                if (members := _json_layer(found["_json"])) is None:
+                    continue
+                fields = gathered([*fields.items(), *members.fields.items()])
             rank = _rank(row.name, found[row.codes.group]) if row.codes else None
             return Layer(row, fields, inner, None, rank)
     return None

@@ -1,6 +1,7 @@
 """Determines the level of a line."""
 
 from collections.abc import Collection, Iterator
+from itertools import groupby
 from typing import NamedTuple
 
 from millstream_server.logs.line.fields import Field, Line, Located, as_text
@@ -50,7 +51,11 @@ def level_signs(ranks: Collection[int]) -> list[Sign]:
             wanted = "|".join(code for name, code in codes.levels.items() if RANKS[name] in ranks)
             if wanted:
                 signs.add((codes.mark or row.mark, codes.context % f"(?:{wanted.lower()})"))
-    return [Sign(gate.encode(), pattern.encode()) for gate, pattern in sorted(signs)]
+    # Each sign costs a pass over the data, so formats with the same mark share a sign.
+    return [
+        Sign(gate.encode(), "|".join(pattern for _, pattern in group).encode())
+        for gate, group in groupby(sorted(signs), key=lambda sign: sign[0])
+    ]
 
 
 def usual_name(name: str) -> str:

@@ -38,10 +38,15 @@ class JsonFormat(Format, frozen=True, kw_only=True):
     names: Mapping[str, tuple[str, ...]] = {}
     #: For each key that holds a level as a number, the level of each number.
     numbers: Mapping[str, Mapping[str, str]] = {}
-    #: The keys that identify a wrapper or a line with a default level. A wrapper's line is in the
-    #: first key.
+    #: The keys that identify a wrapper, or a line with a default level or with lifted fields. A
+    #: wrapper's line is in the first key.
     keys: tuple[str, ...] = ()
     default_level: str | None = None
+    #: For a logger that nests its fields, the path to each field. The name ``*`` stands for all the
+    #: members of an object. Readers see these fields instead of ``keys``; queries find both.
+    lifted: Mapping[str, tuple[str, ...]] = {}
+    #: The key whose text ends with the stack trace, if the lifted ``exception`` is an object.
+    trace_key: str | None = None
 
 
 class Codes(NamedTuple):
@@ -62,7 +67,7 @@ class TextFormat(Format, frozen=True, kw_only=True):
 
     #: Matches the start of a line. The rest is the message, unless a group has that name. Groups
     #: are fields, except those that begin with ``_``. Digits after a group's name are ignored.
-    #: The group ``_pairs`` holds ``name=value`` pairs.
+    #: The group ``_pairs`` holds ``name=value`` pairs, and ``_json`` holds an object.
     pattern: str
     codes: Codes | None = None
 

@@ -3,12 +3,15 @@
 import re
 
 #: Every stack trace contains one of these, like the mark of a format.
-STACK_TRACE_MARKS = ("(most recent call last)", "at ", "goroutine ", ".go:")
-# Python's heading, the line before a frame of Java, .NET or JavaScript, or Go's first goroutine.
+STACK_TRACE_MARKS = ("(most recent call last)", "at ", "goroutine ", ".go:0", "stack trace:")
+#: This key is an alias of ``exception`` only if it holds a stack trace, unlike ``stack=staging``.
+STACK_KEY = "stack"
+# Python's heading, the line before a frame of Java, .NET, JavaScript or PHP, zap's first frame, or
+# Go's first goroutine.
 _START = re.compile(
     r"^(?:(?: *+\+ Exception Group )?Traceback \(most recent call last\):"
-    r"|.*+\n[ \t]++at \S"
-    r"|\S++\n\t\S+\.go:\d++$"  # zap writes only frames.
+    r"|.*+\n(?:[ \t]++at \S|Stack trace:\r?\n#0 )"
+    r"|\S++\r?\n\t\S+\.go:\d++\r?$"
     r"|(?:(?:panic|fatal error): .*+\n(?:.*+\n){0,4}?)?goroutine \d++ \[)",
     re.MULTILINE,
 )

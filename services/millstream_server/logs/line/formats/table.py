@@ -3,6 +3,7 @@
 from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import QUOTED
 from millstream_server.logs.line.formats.rows import Codes, Format, JsonFormat, Sample, TextFormat
+from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 from millstream_server.logs.line.formats.times import TIME_SYNTAX
 
 _SIX_LEVELS = ("trace", "debug", "info", "warning", "error", "critical")
@@ -13,7 +14,19 @@ _PRIORITY = Codes(
     "<%s>",
     mark="0>",
 )
-_STATUS = Codes("status", {"info": r"[0-3]\d\d", "warning": r"4\d\d", "error": r"5\d\d"}, '" %s')
+# A status follows the quoted request, or precedes HAProxy's bytes, cookies and termination state.
+# With a shared context, a scan needs one pass for all access logs.
+_STATUS = Codes(
+    "status",
+    {"info": r"[0-3]\d\d", "warning": r"4\d\d", "error": r"5\d\d"},
+    r' %s(?:(?<=" \d\d\d)| \+?\d+ [^ ]+ [^ ]+ [-a-z]{4} )',
+)
+# Redis has no level above warning, so only the first words of a message identify a failure.
+_REDIS_FAILURE = (
+    "# (?:Warning: )?(?:Failed|Could not|Can't|Cannot|Unable to|Error|Fatal|FATAL|Write error"
+    "|Out Of Memory|Bad file format|Unrecoverable|(?:Redis|Valkey|valkey) [0-9.]+ crashed"
+    "|Background (?:saving|transfer|AOF rewrite) (?:error|terminated with error))"
+)
 _LETTERS = {"debug": "D", "info": "I", "warning": "W", "error": "E", "critical": "F"}
 
 _ISO = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[-+]\d\d:?\d\d)"
@@ -58,6 +71,39 @@ FORMATS: tuple[Format, ...] = (
         ),
     ),
     JsonFormat(
+        name="loguru",
+        title="loguru with serialize=True",
+        keys=("record", "text"),
+        lifted={
+            "time": ("record", "time", "repr"),
+            "level": ("record", "level", "name"),
+            "logger": ("record", "name"),
+            "pid": ("record", "process", "id"),
+            **{
+                key: ("record", key)
+                for key in ("message", "exception", "extra", "function", "line")
+            },
+        },
+        trace_key="text",
+        samples=(
+            Sample(
+                '{"text": "no stock\\nKeyError: 7\\n", "record": {"exception": {"type": '
+                '"KeyError"}, "extra": {"status": 502}, "function": "pay", "level": {"name": '
+                '"ERROR"}, "line": 3, "message": "no stock", "name": "cart", "process": {"id": 7}, '
+                '"time": {"repr": "2026-01-31 13:00:00.123000+01:00"}}}',
+                "error",
+                {
+                    **_MESSAGE,
+                    "logger": "cart",
+                    "pid": "7",
+                    "status": "502",
+                    "exception": "KeyError: 7",
+                    "record.level.name": "ERROR",
+                },
+            ),
+        ),
+    ),
+    JsonFormat(
         name="opentelemetry",
         title="OpenTelemetry",
         names={
@@ -84,6 +130,25 @@ FORMATS: tuple[Format, ...] = (
                 f'{{"hostname":"web","level":40,"msg":"no stock","time":"{_TIME}","v":0}}',
                 "warning",
                 {**_CORE, "host": "web"},
+            ),
+        ),
+    ),
+    JsonFormat(
+        name="winston",
+        title="winston's json and logstash formats",
+        names={"message": ("@message",), "exception": (STACK_KEY,)},
+        keys=("@fields",),
+        lifted={"*": ("@fields",)},
+        samples=(
+            Sample(
+                '{"@fields":{"level":"error","status":502},"@message":"no stock"}',
+                "error",
+                {**_MESSAGE, "status": "502", "@fields.status": "502"},
+            ),
+            Sample(
+                '{"level":"error","message":"no stock","stack":"Error: tea\\n    at pay"}',
+                "error",
+                {**_MESSAGE, "exception": "Error: tea\n    at pay"},
             ),
         ),
     ),
@@ -252,9 +317,13 @@ FORMATS: tuple[Format, ...] = (
         is_wrapper=True,
         mark=" |",
         pattern=rf"(?=[\w.-]++ ++\|)(?!{_LEVEL} )"
-        r"(?P<container>(?P<service>[a-zA-Z][\w.-]{0,127}?)[-_]\d{1,4}|[a-zA-Z][\w.-]*+)"
+        r"(?P<container>(?P<service>[a-zA-Z][\w.-]{0,127}?)[-_]\d{1,4}"
+        r"|(?P<service2>[a-zA-Z][\w.-]*+))"
         r" ++\|(?: |\Z)",
-        samples=(Sample("cart-1  | no stock", None, {**_MESSAGE, "service": "cart"}),),
+        samples=(
+            Sample("cart-1  | no stock", None, {**_MESSAGE, "service": "cart"}),
+            Sample("cart    | no stock", None, {"service": "cart", "container": "cart"}),
+        ),
     ),
     TextFormat(
         name="rfc5424",
@@ -331,6 +400,37 @@ FORMATS: tuple[Format, ...] = (
         samples=(
             Sample(
                 'INFO:     10.0.0.7:50312 - "GET /cart HTTP/1.1" 502 Bad Gateway', "error", _ACCESS
+            ),
+        ),
+    ),
+    TextFormat(
+        name="haproxy",
+        title="HAProxy's HTTP log",
+        mark="0] ",
+        pattern=r"(?=\S++ \[)(?P<client>\S{1,64}):(?P<client_port>\d++) "
+        r"\[(?P<time>\d\d/\w{3}/\d{4}:\d\d:\d\d:\d\d\.\d{3})\] "
+        r"(?P<frontend>[^\s~]++)~? (?P<backend>[^\s/]++)/(?P<server>\S++) "
+        r"(?P<timers>(?:-?\d++/){4}\+?(?P<duration_ms>\d++)) (?P<status>\d{3}|-1|0) "
+        r"\+?(?P<bytes>\d++) (?P<request_cookie>\S++) (?P<response_cookie>\S++) "
+        r"(?P<termination_state>[-A-Za-z]{4}) (?P<connection_counts>[\d/+]++) "
+        r"(?P<queue_lengths>[\d/]++) (?:(?P<captured_headers>\{[^}]*+\}(?: \{[^}]*+\})?) )?"
+        # HTTP/2 requests have a whole URL, and HAProxy truncates a long one.
+        r'"(?P<message>(?:(?P<method>[A-Z]++) (?:https?://[^\s/"]++)?(?P<path>[^\s?"]++)'
+        r'(?:\?(?P<query>[^\s"]*+))?(?: (?P<protocol>HTTP/[\d.]++))?)?[^"]*+)"? ?(?P<rest>.*)',
+        codes=_STATUS,
+        routine=(*_IN_REQUEST, "client_port", "connection_counts", "queue_lengths"),
+        samples=(
+            Sample(
+                "10.0.0.7:50312 [31/Jan/2026:12:00:00.123] web shop/cart1 0/0/1/-1/12 502 217 - - "
+                'SH-- 1/1/0/0/0 0/0 "GET /cart?id=7 HTTP/1.1"',
+                "error",
+                {**_ACCESS, "backend": "shop", "server": "cart1", "duration_ms": "12"},
+            ),
+            Sample(
+                "::1:50312 [31/Jan/2026:12:00:00.123] web~ shop/<NOSRV> 0/-1/-1/-1/+0 403 +49 - - "
+                'PR-- 1/1/0/0/0 0/0 {curl/8.5.0} "GET https://shop/cart?id=',
+                "warning",
+                {"client": "::1", "frontend": "web", "path": "/cart"},
             ),
         ),
     ),
@@ -422,10 +522,17 @@ FORMATS: tuple[Format, ...] = (
         title="Redis and Valkey",
         mark=" 00:00:00.000 ",
         pattern=r"(?P<pid>\d++):(?P<role>[MSCX]) "
-        r"(?P<time>\d\d \w{3} \d{4} \d\d:\d\d:\d\d\.\d{3}) (?P<_code>[-.*#]) ",
-        codes=Codes("_code", {"debug": "[-.]", "notice": "[*]", "warning": "#"}, r"\.\d\d\d %s "),
+        r"(?P<time>\d\d \w{3} \d{4} \d\d:\d\d:\d\d\.\d{3}) "
+        rf"(?=(?P<_code>{_REDIS_FAILURE}|[-.*#] )). ",
+        codes=Codes(
+            "_code",
+            {"debug": "[-.] ", "notice": "[*] ", "warning": "# ", "error": _REDIS_FAILURE},
+            r" (?<=\.\d\d\d )%s",
+        ),
         samples=(
             Sample("7:M 31 Jan 2026 12:00:00.123 # no stock", "warning", {**_MESSAGE, "role": "M"}),
+            Sample("7:M 31 Jan 2026 12:00:00.123 # Failed listening on port 6379", "error", {}),
+            Sample("7:M 31 Jan 2026 12:00:00.123 # Can't save in background: fork", "error", {}),
         ),
     ),
     TextFormat(
@@ -441,6 +548,47 @@ FORMATS: tuple[Format, ...] = (
                 "error",
                 {**_MESSAGE, "caller": "cart.go:42"},
             ),
+        ),
+    ),
+    TextFormat(
+        name="zap",
+        title="zap's console format",
+        mark=".go:0",
+        pattern=rf"(?=\S++\t)(?P<time>{_ISO}|\d[\d.e+]{{9,24}}+)\t(?P<level>{_LEVEL})\t"
+        r"(?:(?P<logger>\S++)\t)??(?P<caller>[^\s:]++(?<=\.go):\d++)\t"
+        r"(?:(?P<message>[^\t\n]++)(?:\t(?P<_json>\{[^\n]*+))?"
+        r"(?:\n(?P<exception>\S++\r?\n\t.*+))?\Z)?",
+        samples=(
+            Sample(
+                f'{_TIME}\tERROR\tshop/cart.go:42\tno stock\t{{"status": 502}}\n'
+                "main.pay\n\t/shop/cart.go:42",
+                "error",
+                {
+                    **_CORE,
+                    "caller": "shop/cart.go:42",
+                    "status": "502",
+                    "exception": "main.pay\n\t/shop/cart.go:42",
+                },
+            ),
+            Sample(
+                f"{_TIME}\tinfo\tshop\tcart.go:42\tno stock", "info", {**_CORE, "logger": "shop"}
+            ),
+        ),
+    ),
+    TextFormat(
+        name="php",
+        title="PHP's error log",
+        mark="php ",
+        pattern=r"(?:\[(?P<time>\d\d-\w{3}-\d{4} \d\d:\d\d:\d\d(?: UTC)?)"
+        r"(?: (?P<time_zone>[\w/+:-]++))?\] )?PHP (?:(?P<level>Fatal) error"
+        r"|(?:Parse|Recoverable fatal|Catchable fatal) (?P<level2>error)"
+        r"|(?P<level3>Warning|Notice)|(?P<_code>Deprecated)): ++",
+        codes=Codes("_code", {"notice": "Deprecated"}, "php %s"),
+        samples=(
+            Sample("[31-Jan-2026 12:00:00 UTC] PHP Fatal error:  no stock", "critical", _MESSAGE),
+            Sample("[31-Jan-2026 12:00:00 Europe/London] PHP Warning:  no stock", "warning", {}),
+            Sample("PHP Parse error:  no stock", "error", _MESSAGE),
+            Sample("PHP Deprecated:  no stock", "notice", _MESSAGE),
         ),
     ),
     TextFormat(

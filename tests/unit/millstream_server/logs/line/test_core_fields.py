@@ -79,6 +79,7 @@ def test_a_query_for_any_displayed_field_of_a_sample_finds_the_line(wrap):
     for sample in SAMPLES:
         line = line_of(wrap(sample.text))
         shown = json.loads(interpret(line).other_json) | core_of(line)
+        shown |= shown.pop("extra", {})
         if "message" in sample.fields:
             assert shown["message"] == sample.fields["message"]
         for name, value in shown.items():
@@ -108,3 +109,29 @@ def test_ids_of_zeros_are_not_a_trace():
     line = line_of({"trace_id": "0" * 32, "span_id": "0" * 16})
     assert core_of(line) == {}
     assert not parse_query("trace_id=* OR span_id=*").matches(line)
+
+
+TRACEBACK = 'Traceback (most recent call last):\n\n> File "cart.py", line 3\n\nKeyError: 7'
+
+
+@pytest.mark.parametrize("wrapper", ["kubectl", "compose", "docker", "journald", "rfc3164"])
+def test_a_traceback_in_text_is_shown_apart_from_its_message(wrapper):
+    line = line_of(WRAPPERS[wrapper](f"ERROR:    no stock\n{TRACEBACK}"))
+    assert (interpret(line).message, interpret(line).exception) == ("no stock", TRACEBACK)
+    assert parse_query('message="no stock" message=*KeyError* exception=*KeyError*').matches(line)
+
+
+def test_a_loguru_line_shows_its_traceback_and_each_field_once():
+    sample = next(sample for sample in SAMPLES if "record.level.name" in sample.fields)
+    found = interpret(line_of(json.loads(sample.text) | {"text": f"no stock\n{TRACEBACK}\n"}))
+    assert (found.time, found.exception) == ("2026-01-31T12:00:00.123Z", TRACEBACK)
+    assert json.loads(found.other_json) == {"extra": {"status": 502}, "function": "pay", "line": 3}
+
+
+@pytest.mark.parametrize(
+    "fields", [{"stack": "staging"}, {"text": "tea", "record": {"name": "kim"}}, {"@fields": 3}]
+)
+def test_fields_that_only_share_their_names_with_a_format_are_ordinary(fields):
+    line = line_of(fields)
+    assert (core_of(line), json.loads(interpret(line).other_json)) == ({}, fields)
+    assert not parse_query("exception=*").matches(line)

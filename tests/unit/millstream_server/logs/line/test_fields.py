@@ -102,6 +102,8 @@ def test_a_sentence_does_not_override_the_header_of_a_collector(text):
         'Traceback (most recent call last):\n  File "cart.py", line 3\nKeyError: 7',
         "shop.NoStock: tea\n\tat Cart.pay(Cart.java:3)",
         "panic: no stock\n\ngoroutine 1 [running]:\nmain.pay()",
+        "main.pay\n\t/shop/cart.go:42",
+        "Uncaught NoStock in cart.php:3\nStack trace:\n#0 {main}",
     ],
 )
 def test_a_stack_trace_in_a_message_is_the_exception(before, trace):

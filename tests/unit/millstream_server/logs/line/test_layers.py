@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import re
 from datetime import UTC
 
 import pytest
@@ -56,3 +57,19 @@ def test_spliced_samples_raise_no_exception():
     for _ in range(3000):
         first, second = rng.sample(texts, 2)
         check_line((first[: rng.randrange(120)] + second[rng.randrange(120) :]).encode())
+
+
+@pytest.mark.parametrize(
+    "unit", ["a", "1", " ", "\n", "\t", "\\", '"', "[", "a ", "a.", "a,", "1:", 'a="', "\x1b["]
+)
+def test_parsing_a_long_repetitive_line_finishes(unit):
+    """A parser that takes quadratic time would exceed the timeout of the test."""
+    check_line((unit * (1_000_000 // len(unit)) + "\n=").encode())
+
+
+@pytest.mark.parametrize("row", TEXT_FORMATS, ids=lambda row: row.name)
+def test_recognizing_a_sample_that_turns_into_a_long_repetition_finishes(row):
+    """A pattern that takes quadratic time would exceed the timeout of the test."""
+    text = row.samples[0].text
+    for word in re.finditer(r"\S+\s*", text):
+        recognize(text[: word.start()] + word[0] * (2_000_000 // len(word[0])))
