@@ -527,7 +527,7 @@ FORMATS: tuple[Format, ...] = (
         codes=Codes(
             "_code",
             {"debug": "[-.] ", "notice": "[*] ", "warning": "# ", "error": _REDIS_FAILURE},
-            r" (?<=\.\d\d\d )%s",
+            r"\.\d\d\d %s",
         ),
         samples=(
             Sample("7:M 31 Jan 2026 12:00:00.123 # no stock", "warning", {**_MESSAGE, "role": "M"}),
@@ -597,7 +597,7 @@ FORMATS: tuple[Format, ...] = (
         mark=" 00:00:00.000 ",
         pattern=r"(?P<time>\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}) ++(?P<pid>\d++) ++(?P<thread>\d++) "
         r"(?P<_code>[VDIWEF]) (?:(?P<logger>[^\s:]++) *+: )?",
-        codes=Codes("_code", {"trace": "V", **_LETTERS}, " %s "),
+        codes=Codes("_code", {"trace": "V", **_LETTERS}, r"\.\d\d\d +\d+ +\d+ %s "),
         samples=(Sample("01-31 12:00:00.123     7     9 E Cart: no stock", "error", _MESSAGE),),
     ),
     TextFormat(
