@@ -62,7 +62,7 @@ def create(
     Only the secret is printed on stdout, and it cannot be shown again. A token has all permissions
     of its user, and the permission options add ACLs for that user. For example:
 
-        millstream token create shipper --write logs --write 'logs.*' --save-to shipper.token
+        millstream token create shipper --write logs --save-to shipper.token
         millstream token create dashboard --read 'logs.*' --expires 90d
     """
     from millstream import MillstreamError

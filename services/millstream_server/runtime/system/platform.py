@@ -126,6 +126,11 @@ def raise_descriptor_limit() -> int:
     return descriptor_limit()
 
 
+def disable_core_dumps() -> None:
+    """Keep a fatal signal from writing a core file for this process."""
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+
+
 def open_descriptors() -> int:
     """Return the number of open descriptors of this process, or 0 if the system does not report
     it."""

@@ -59,9 +59,9 @@ class StopSignals:
 def exit_by_signal(number: int) -> NoReturn:
     """Exit so that the parent process sees the signal as the cause."""
     if sys.platform != "win32":
-        import resource
+        from millstream_server.runtime.system.platform import disable_core_dumps
 
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # Keep the command's own core file.
+        disable_core_dumps()  # Keep the command's own core file.
         with suppress(OSError):  # SIGKILL has no handler.
             signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)

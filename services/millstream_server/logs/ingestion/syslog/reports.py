@@ -49,7 +49,7 @@ class Reports:
         # The metrics of a stopping node are not scraped again, so its log must be complete.
         if cause == "shutdown" or self._drop_lines[cause].admits(sender):
             _log.warning(
-                "syslog messages dropped", cause=cause, sender=sender, messages=count, reason=reason
+                "syslog messages dropped", kind=cause, sender=sender, messages=count, reason=reason
             )
 
     def note_delay(self, reason: str) -> None:
