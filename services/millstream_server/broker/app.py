@@ -49,7 +49,7 @@ from millstream_server.broker.transactions.joins import Joins
 from millstream_server.broker.transactions.servicer import MARKER_SERVICE, MarkerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.cluster.transactions.coordinators import TransactionCoordinators
-from millstream_server.logs.ingestion.workers import ConversionWorkers
+from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.scanning.workers import Workers
@@ -60,6 +60,7 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.runtime.system.soon import Soon
+from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig
 from millstream_server.storage.model.errors import StorageError
@@ -126,7 +127,10 @@ class BrokerApp:
             clock,
         )
         self._search_workers = Workers(config.search_workers)
-        self._conversion_workers = ConversionWorkers(config.conversion_workers)
+        # A pool of their own, so that searches cannot starve ingestion.
+        self._conversion_workers = WorkerPool(
+            "conversion", conversion_worker.__name__, config.conversion_workers, niceness=0
+        )
         self._disk: Disk | None = None
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.

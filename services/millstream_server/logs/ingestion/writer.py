@@ -11,9 +11,9 @@ that all of them retry. An error is therefore reported as permanent only if it i
 permanent. Every other error becomes UNAVAILABLE.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from msgspec import Struct
 
@@ -22,10 +22,10 @@ from millstream.transport.tracebacks import without_tracebacks
 from millstream_metadata.image import TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, check_record_size, settings
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.workers import ConversionWorkers
 from millstream_server.runtime.rpc.access import topics
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.system.worker_pool import WorkerPool
 from millstream_server.runtime.transport.client_tasks import (
     results_of,
     time_is_up,
@@ -53,10 +53,6 @@ _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
 # The most that tags, lengths and the timestamp add to a record and to a header in a `Publish`.
 _RECORD_FRAMING_BYTES, _HEADER_FRAMING_BYTES = 26, 15
-# Converting this much takes about a millisecond, which is too little to be worth a worker's time.
-_ON_LOOP_BYTES_MAX = 32 * 1024
-
-_Result = TypeVar("_Result")
 
 
 def _unavailable(error: ServiceError) -> ServiceError:
@@ -152,7 +148,7 @@ class LineStore(Struct, frozen=True):
     topic_defaults: Mapping[str, str]
     request_bytes_max: int
     throttle_retry_ms: int
-    workers: ConversionWorkers
+    workers: WorkerPool
 
     @contextmanager
     def writer(self, caller: Caller, size: int) -> Iterator["LineWriter"]:
@@ -202,15 +198,10 @@ class LineWriter:
         partition = store.publisher.partition_for(topic, source.key)
         return Target(source, partition, settings(topic.configs, store.topic_defaults))
 
-    async def convert(
-        self, size_bytes: int, function: Callable[..., _Result], *arguments: object
-    ) -> _Result:
-        """Call a pure function that converts ``size_bytes`` of a request: in a worker process,
-        unless that is little. See ``ConversionWorkers.run``."""
-        if size_bytes <= _ON_LOOP_BYTES_MAX:
-            return function(*arguments)
+    async def submit_to_worker(self, task: bytes) -> bytes:
+        """Return a conversion worker's result for a task."""
         try:
-            return await self._store.workers.run(function, *arguments)
+            return await self._store.workers.submit(task)
         except ServiceError as error:
             raise _unavailable(error) from None
 

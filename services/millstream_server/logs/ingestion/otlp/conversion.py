@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import Any
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
@@ -24,8 +25,8 @@ _UNIT_WARNING = (
 class ScopeRecords(Struct):
     """Consecutive records of one scope, and the arguments of ``line_of`` that they share."""
 
-    origin: Mapping[str, object]
-    scope_fields: Mapping[str, object]
+    origin: Mapping[str, Any]
+    scope_fields: Mapping[str, Any]
     line_bytes_max: int
     #: A result of ``Layout.scope_logs``.
     encoded: bytes

@@ -26,6 +26,7 @@ from millstream_server.logs.ingestion.otlp.layout import Layout, Scope
 from millstream_server.logs.ingestion.otlp.log_records import fields_of, headers_and_origin
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
+from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
 from millstream_server.logs.ingestion.templates import key_of, topic_of
 from millstream_server.logs.ingestion.writer import (
     LineStore,
@@ -41,6 +42,8 @@ EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export
 # Records are converted in pieces whose lines have about this size. A piece takes some tens of
 # milliseconds, so a large export neither fills the memory nor keeps a worker from other senders.
 _PIECE_BYTES = 512 * 1024
+# Converting this much takes about a millisecond, which is too little to be worth a worker's time.
+_ON_LOOP_PIECE_BYTES_MAX = 32 * 1024
 # What a line adds to the size of its record, apart from the fields of its resource and scope.
 _LINE_BYTES = 100
 # A larger resource or scope is converted on a thread.
@@ -172,7 +175,10 @@ class _Export(Struct):
     async def _write_piece(self) -> None:
         writer, targets = self._writer, self._targets
         are_json = isinstance(self._request, WithJsonRecords)
-        converted = await writer.convert(self._piece_bytes, convert, self._piece, are_json)
+        if self._piece_bytes <= _ON_LOOP_PIECE_BYTES_MAX:
+            converted = convert(self._piece, are_json)
+        else:
+            converted = await convert_in_worker(writer.submit_to_worker, self._piece, are_json)
         self._piece, self._targets, self._piece_bytes = [], [], 0
         self._warnings |= converted.warnings
         self._unknown_field = self._unknown_field or converted.unknown_field

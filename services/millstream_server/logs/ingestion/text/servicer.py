@@ -1,6 +1,9 @@
 """Serves `WriteLines`, with the same conversion of text to entries as ``millstream ship``."""
 
+from collections.abc import Iterator
 from datetime import tzinfo
+from itertools import groupby
+from operator import attrgetter
 
 from prometheus_client import CollectorRegistry, Counter
 
@@ -8,18 +11,16 @@ from millstream.v1.line_service_pb2 import WriteLinesRequest, WriteLinesResponse
 from millstream_protocol.errors import ServiceError
 from millstream_server.logs.entries.containers import Headers
 from millstream_server.logs.entries.decompression import compression_of
-from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, EntryReader
+from millstream_server.logs.entries.reader import ENTRY_BYTES_MAX, Entry, EntryReader
 from millstream_server.logs.ingestion.text import upload
-from millstream_server.logs.ingestion.text.slices import convert_slice
 from millstream_server.logs.ingestion.writer import LineStore, LineWriter, Source, Target
 from millstream_server.runtime.rpc.account import BYTES_IN
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.transport.client_tasks import time_is_up, yield_time_slice
 from millstream_server.runtime.web.converter import Converter
 
-# An upload is converted in slices, so that it does not keep a worker from other senders.
-_SLICE_BYTES = 128 * 1024
-# Converting a line, however short, costs about as much as converting this many bytes.
-_LINE_BYTES = 100
+# The event loop cannot interrupt the conversion of a slice, which may have a line in every byte.
+_SLICE_BYTES = 2 * 1024
 # A larger or compressed body is checked on a thread.
 _ON_LOOP_BYTES_MAX = 256 * 1024
 # If the headers leave less space than this in a record, long entries are rejected instead of split.
@@ -75,25 +76,23 @@ class _Writing:
         headers: Headers = ()
         target = await self._target(headers)
         entry_bytes_max = min(ENTRY_BYTES_MAX, max(_ENTRY_BYTES_MIN, target.line_bytes_max))
-        reader: EntryReader | bytes = EntryReader(zone, entry_bytes_max)
-        splits = held_bytes = 0
-        for start in range(0, len(text), _SLICE_BYTES):
-            piece = bytes(text[start : start + _SLICE_BYTES])
-            is_last = start + _SLICE_BYTES >= len(text)
-            size = held_bytes + len(piece) + _LINE_BYTES * max(map(piece.count, b"\r\n"))
-            converted = await writer.convert(size, convert_slice, reader, piece, is_last, now_ms)
-            reader, held_bytes, splits = converted.reader, len(converted.reader), converted.splits
-            for own_headers, values, timestamps_ms in converted.runs:
+        reader = EntryReader(zone, entry_bytes_max)
+        for entries in _entries_by_slice(reader, text, now_ms):
+            count += len(entries)
+            for own_headers, group in groupby(entries, attrgetter("headers")):
                 if own_headers != headers:
                     target = await self._target(headers := own_headers)
-                count += len(values)
-                await writer.add_all(target, values, timestamps_ms)
+                run = list(group)
+                times = [entry.timestamp_ms for entry in run]
+                await writer.add_all(target, [entry.value for entry in run], times)
+            if time_is_up():
+                await yield_time_slice()
         await writer.finish()
         return WriteLinesResponse(
             stored=count - writer.rejected,
             rejected=writer.rejected,
             first_error=writer.first_error.message if writer.first_error else "",
-            splits=splits,
+            splits=reader.splits,
         )
 
     async def _target(self, own_headers: Headers) -> Target:
@@ -101,3 +100,9 @@ class _Writing:
         if isinstance(target := await self._writer.target(source), ServiceError):
             raise target
         return target
+
+
+def _entries_by_slice(reader: EntryReader, text: bytearray, now_ms: int) -> Iterator[list[Entry]]:
+    for start in range(0, len(text), _SLICE_BYTES):
+        yield reader.feed(bytes(text[start : start + _SLICE_BYTES]), now_ms)
+    yield reader.finish(now_ms)

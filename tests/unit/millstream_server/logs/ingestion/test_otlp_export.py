@@ -268,11 +268,21 @@ async def test_a_time_in_the_wrong_unit_is_reported_and_does_not_date_the_record
     assert observed == observed_ms < min(received)
 
 
+async def test_a_worker_writes_the_same_line_as_the_event_loop(broker):
+    await broker.lead(TOPIC)
+    rate = KeyValue(key="rate", value=AnyValue(double_value=1e-5))
+    scope = InstrumentationScope(attributes=[rate]).SerializeToString()
+    for count in (1, 500):
+        await export(broker, logs(*[line("sampled")] * count, scope=scope))
+    [value] = {record.value for record in await stored(broker, 501)}
+    assert b'"rate": 1e-05' in value
+
+
 def conversion_workers():
     found = []
     for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         with suppress(OSError):  # It has just exited.
-            if "ingestion.worker" in Path(f"/proc/{child}/cmdline").read_text():
+            if "ingestion.otlp.worker" in Path(f"/proc/{child}/cmdline").read_text():
                 found.append(int(child))
     return found
 

@@ -1,0 +1,29 @@
+"""A conversion worker: the process that converts pieces of large exports to lines."""
+
+from collections.abc import Awaitable, Callable
+
+from msgspec import msgpack
+
+from millstream_server.logs.ingestion.otlp.conversion import Converted, ScopeRecords, convert
+from millstream_server.logs.ingestion.otlp.log_records import Double
+from millstream_server.runtime.system.worker_process import serve
+
+# The only extension type is ``Double``.
+_encode_task = msgpack.Encoder(enc_hook=lambda number: msgpack.Ext(0, repr(number).encode())).encode
+_TASKS = msgpack.Decoder(tuple[list[ScopeRecords], bool], ext_hook=lambda _, text: Double(text))
+_RESULTS = msgpack.Decoder(Converted)
+
+
+async def convert_in_worker(
+    submit: Callable[[bytes], Awaitable[bytes]], scopes: list[ScopeRecords], are_json: bool
+) -> Converted:
+    """Call ``convert`` in the worker to which ``submit`` passes the task."""
+    return _RESULTS.decode(await submit(_encode_task((scopes, are_json))))
+
+
+def _run_task(task: bytes) -> bytes:
+    return msgpack.encode(convert(*_TASKS.decode(task)))
+
+
+if __name__ == "__main__":
+    serve(_run_task)
