@@ -92,6 +92,9 @@ class RotatedLog:
         # A rotation may have begun after the listing, which would then lack the rotated file.
         if self.is_stale:
             return
+        # A file that looks rewritten may have to pass its position to a copy.
+        if any(source.doubted_s for source in self._readable()):
+            return
         ignored, self._ignored = self._ignored, {}
         for file in self._files:
             if not file.status.st_size or id_of(file.status) in self._context.claimed:

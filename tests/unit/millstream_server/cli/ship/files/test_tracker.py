@@ -458,3 +458,13 @@ def test_a_file_that_was_rotated_into_a_subfolder_is_finished(machine, pattern):
     machine.write(["c"])
     assert [machine.run(pattern), machine.run(pattern)] == [["b", "c"], []]
     assert machine.messages == ""
+
+
+def test_the_same_text_after_copytruncate_is_sent_once_more(machine):
+    machine.write(["ok"])
+    machine.start()
+    machine.poll()
+    machine.rotate("copytruncate")
+    machine.write(["ok"])
+    machine.poll(20, 20, 20, 20)
+    assert (machine.stored, machine.messages) == (["ok", "ok"], "")
