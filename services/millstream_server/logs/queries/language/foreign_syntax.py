@@ -80,6 +80,10 @@ _HABITS = [
             "Separate terms with spaces. For a list of values, write field in (a, b).",
         ),
         (r"[\w.-]++\s++<\w++>", "< compares a field. To search for <text>, put it in quotes."),
+        (
+            r"([\w.@/-]{1,60}(?:->|>>|<<|<-(?![\d.]))[^\s()\"']{0,60})",
+            r'\1 compares a field. To search for this text, put it in quotes: "\1".',
+        ),
         (r"\+[^\W\d]", "A line must match every term, so leave out the +."),
         (r"`[^`]++`", "Backticks are searched as text. Put a phrase in double quotes."),
         (
@@ -91,6 +95,7 @@ _HABITS = [
 # The rows of the command line and the console begin with the time of day.
 _SCREEN_ROW = re.compile(r"\s*+(?:> )?(?:[\w-]{1,10} ){0,2}\d\d:\d\d:\d\d\.\d{3}\s++\S++\s++\S")
 _RAW_LINE = re.compile(r"[^\"'=<>~]{0,60}\d\d:\d\d:\d\d\S*+(?:\s++\S++){3}")
+_REGEX_SIGNS = frozenset("\\[({^$?+")
 _RANGE = re.compile(r"(\d{1,9})(?:\.\.|-)(\d{1,9})")
 _WITH_COLON = re.compile(rf"{_FIELD}:(?P<value>[^/:\\][^:]*)")
 _EXCLUSION = re.compile(r"[-!](?P<term>[^\W\d].*)")
@@ -157,9 +162,12 @@ def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
     elif "&&" in word:
         advice = "To require several words, write AND between them."
     elif ".*" in word or ".+" in word:
-        return (
-            f"The dot in {word} matches only a dot. For a regular expression, write message~{word}."
-        )
+        wildcards = word.replace(".*", "*").replace(".+", "*")
+        if _REGEX_SIGNS.isdisjoint(wildcards):
+            advice = f"The wildcard is *, so write {wildcards}."
+        else:
+            advice = f"A regular expression searches only one field, as in message~{word}."
+        return f"The dot in {word} matches only a dot. {advice}"
     else:
         return None
     return f"'{word}' is searched as text. {advice}"
@@ -181,6 +189,14 @@ def hint_about_value(field: str, value: str) -> str | None:
     if "|" not in value and ".*" not in value.removesuffix(".*"):
         return None
     return f"{field}={value} is not a regular expression. Did you mean {field}~{value}?"
+
+
+def hint_about_path(value: str) -> str | None:
+    """Return a hint if the value of ``path=value`` includes a query string."""
+    path, _, query = map(_shortened, value.partition("?"))
+    if not (path and query):
+        return None
+    return f"In access logs, path ends before the ?. Did you mean path={path} query={query}?"
 
 
 def hint_about_level(value: str) -> str:

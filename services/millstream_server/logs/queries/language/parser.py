@@ -21,7 +21,12 @@ from millstream_server.logs.line.levels import rank_of
 from millstream_server.logs.queries.language import foreign_syntax
 from millstream_server.logs.queries.language.groups import InGroup
 from millstream_server.logs.queries.language.numbers import number_in
-from millstream_server.logs.queries.language.pasted_json import PastedJson, pasted_json_at
+from millstream_server.logs.queries.language.pasted_json import (
+    HasMember,
+    PastedJson,
+    pasted_json_at,
+)
+from millstream_server.logs.queries.language.screen_text import or_screen_text
 from millstream_server.logs.queries.language.terms import (
     AllOf,
     AnyOf,
@@ -203,7 +208,7 @@ class _Parser:
             )
         elif (pasted := self._json_at(pieces[0], 0)) and pasted.end == len(pieces[0]):
             return AnyOf([self._members(pasted), Words(pieces)])
-        return Words(pieces)
+        return or_screen_text(Words(pieces), pieces)
 
     def _json_at(self, text: str, start: int) -> PastedJson | None:
         pasted = pasted_json_at(text, start)
@@ -214,7 +219,7 @@ class _Parser:
 
     def _members(self, pasted: PastedJson) -> Term:
         self._terms += len(pasted.values) - 1
-        return AllOf([Equals(Field(name), value) for name, value in pasted.values])
+        return AllOf([HasMember(name, value) for name, value in pasted.values])
 
     def _list(self, found: re.Match[str]) -> Term:
         field, terms = Field(found[1]), []
@@ -258,14 +263,18 @@ class _Parser:
             if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
                 hint = hint or foreign_syntax.hint_about_level(pieces[0])
             self._hint(hint)
+        if field.name == "path":
+            self._hint(foreign_syntax.hint_about_path("*".join(pieces)))
         if len(pieces) > 1:
-            return MatchesWildcards(field, pieces)
+            return or_screen_text(MatchesWildcards(field, pieces), pieces, field)
         [value] = pieces
         if not is_quoted and _STATUS_CLASS.fullmatch(value):
             return InStatusClass(field, value[0])
         if times_ns := instant_in(value):
             return EqualsTime(field, value, times_ns)
-        return (EqualsAbbreviated if is_abbreviated(value) else Equals)(field, value)
+        if is_abbreviated(value):
+            return EqualsAbbreviated(field, value)
+        return or_screen_text(Equals(field, value), pieces, field)
 
     def _comparison(self, field: Field, compare: Comparison) -> Term:
         start = self._at

@@ -5,6 +5,9 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from millstream_server.logs.line.fields import Field, Line, as_text
+from millstream_server.logs.queries.language.terms import Condition, Equals
+
 _JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)
 _KEY = re.compile(r'(?:\{\s*+)?("(?:[^"\\]|\\.)++")\s*+:\s*+')
 # A selection often includes the punctuation after the last value.
@@ -16,6 +19,36 @@ class PastedJson(NamedTuple):
 
     values: list[tuple[str, str]]
     end: int
+
+
+class HasMember(Equals):
+    """``"name": value``. A pasted piece lacks the keys around it, so it matches at any depth."""
+
+    def __init__(self, name: str, value: str) -> None:
+        super().__init__(_FieldAtAnyDepth(name), value)
+
+    def conditions(self) -> Iterator[Condition]:
+        """Yield nothing, because a matching line need not have a field of this name."""
+        return iter(())
+
+
+class _FieldAtAnyDepth(Field):
+    def texts(self, line: Line) -> list[str]:
+        texts, whole = super().texts(line), f"{self.name}."
+        # Each value comes with the ends of the name that remain after the keys above it.
+        pending: list[tuple[Any, list[str]]] = [(layer.fields, []) for layer in line.layers]
+        while pending:
+            value, ends = pending.pop()
+            if isinstance(value, dict):
+                for key, inner in value.items():
+                    step = f"{key}."
+                    rests = [end[len(step) :] for end in (whole, *ends) if end.startswith(step)]
+                    pending.append((inner, rests))
+            elif isinstance(value, list):
+                pending += [(element, ends) for element in value]
+            elif "" in ends:
+                texts.append(as_text(value))
+        return texts
 
 
 def pasted_json_at(text: str, start: int) -> PastedJson | None:
