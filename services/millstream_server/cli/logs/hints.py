@@ -8,8 +8,10 @@ from millstream import MillstreamError
 from millstream_server.cli.logs.session import Session
 from millstream_server.runtime.text.topic_patterns import matching
 
-# The shell turns message="a b" into this form.
+# The shell turns message="a b" into this form, which is also that of a condition and a word.
 _VALUE_WITH_SPACES = re.compile(r"([\w@][\w.@/-]*(?:!?[=~]))([^\s\"'=<>~]+ [^\"'=<>~]+)")
+# These fields hardly ever have a space in their values.
+_ONE_WORD = re.compile(r"(?:service|level|host|container|logger|method|trace_id)!?[=~]")
 _KEYWORDS = frozenset({"AND", "OR", "NOT"})
 # A pattern must begin with a name, since one such as `*` matches every topic.
 _TOPIC = re.compile(r"\w[\w.-]*\*?", re.ASCII)
@@ -25,9 +27,9 @@ def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
     yield from session.progress.hints
     for argument in arguments:
         found = _VALUE_WITH_SPACES.fullmatch(argument)
-        if found and _KEYWORDS.isdisjoint(argument.split()):
+        if found and not _ONE_WORD.match(argument) and _KEYWORDS.isdisjoint(argument.split()):
             quoted = shlex.quote(f'{found[1]}"{found[2]}"')
-            yield f"The shell removes quotes. If {found[2]!r} is one value, write {quoted}."
+            yield f"A value ends at a space. If {found[2]!r} is one value, write {quoted}."
     if topics := _topics_among(session, arguments):
         together = shlex.quote(",".join([*session.topics, *topics]))
         yield f"{topics[0]} was searched as text. Separate topics with commas: {together}"

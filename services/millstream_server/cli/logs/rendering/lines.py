@@ -198,11 +198,13 @@ class _Body:
         in_columns = [core.level or "", short_level(core.level or ""), core.service or ""]
         envelope = [("key", record.key), *record.headers]
         known = {*in_columns, *(value for _, value in details)}
-        hidden += [
-            (name, _decoded(value))
-            for name, value in envelope
-            if value is not None and (wide or _decoded(value) not in known)
-        ]
+        pairs = {*own, *details}
+        for name, data in envelope:
+            if data is None or (name, value := _decoded(data)) in pairs:
+                continue
+            if wide or value not in known:
+                in_line = {"service": core.service, "host": core.host}.get(name) or value
+                hidden.append((name if value == in_line else f"headers.{name}", value))
         if wide:
             hidden.append(("@record", f"{record.topic}:{record.partition}@{record.offset}"))
         values = [value for _, value in (*own, *details, *hidden)]
@@ -291,7 +293,10 @@ class _Body:
                 self.blocks.append([Fragment(f"…[+{omitted:,} lines]", DIM)])
                 omitted = 0
             limit = self._limit(_MESSAGE_LENGTH_MAX)
-            self.blocks.append(self.highlights.fragments(line.expandtabs(4), PLAIN, limit))
+            # Tabs after the indentation appear as escapes, so that a pasted line is found.
+            text = line.lstrip(" \t")
+            indentation = line.removesuffix(text).expandtabs(4)
+            self.blocks.append(self.highlights.fragments(indentation + text, PLAIN, limit))
 
 
 def _flattened(

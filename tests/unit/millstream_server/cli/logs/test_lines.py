@@ -217,3 +217,12 @@ def test_an_access_line_takes_one_row_unless_its_user_agent_is_wanted():
 def test_a_custom_level_has_the_color_of_its_severity_number():
     _, row = LineLayout(wide=False).rows([hit({"level": "SECURITY", "severity_number": 19})], 120)
     assert "\x1b[1;31mSECURITY" in painted(row, True)
+
+
+def test_the_wide_form_shows_a_header_once_and_marks_one_that_the_line_overrides():
+    line = hit({"service": "db", "message": "hi"}, headers=(("host", b"vm"), ("service", b"all")))
+    assert shown(line, wide=True)[1].endswith("hi  host=vm headers.service=all @record=logs:0@0")
+
+
+def test_only_the_tabs_that_indent_a_further_line_become_spaces():
+    assert shown(hit(b"first\n\tat\tmain"))[-1].endswith(r"│     at\tmain")
