@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { completeTopics, Vocabulary } from "../src/logs/model/completion";
-import { narrowed, selects, termFor } from "../src/logs/model/query";
+import { narrowed, selects, shownValue, termFor } from "../src/logs/model/query";
 import { command } from "../src/logs/model/spec";
 import { jsonLineOf } from "./records";
 
@@ -58,4 +58,17 @@ test("a command quotes its query, and holds no control character", () => {
   expect(command({ ...spec, query: "a\x1b'" }, true, new URL("https://node/"))).toBe(
     "millstream tail -b node:443 -X security.protocol=SSL 'logs.*' $'a\\x1b\\''",
   );
+});
+
+test.each([
+  ["10.0.0.7:80", "10.0.0.7:80"],
+  ["Internal Server Error", '"Internal Server Error"'],
+  ['say "hi"', `'say "hi"'`],
+  [`it's "a" \\`, `"it's \\"a\\" \\\\"`],
+  ["<nil>", '"<nil>"'],
+  ["OR", '"OR"'],
+  ["", '""'],
+])("a row shows the value %j as a query spells it", (value, expected) => {
+  const [quote, text] = shownValue(value);
+  expect(quote + text + quote).toBe(expected);
 });

@@ -20,6 +20,17 @@ export function valueInQuery(value: string): string {
   return /^[\w./@-]+$/.test(value) && !KEYWORD.test(value) ? value : quoted(value);
 }
 
+/** Returns the quote and the text with which a row shows a value, so that a query can repeat them. */
+export function shownValue(value: string): [quote: string, text: string] {
+  if (/^[^\s"'()*=<>~][^\s"()*]*$/.test(value) && !/^(AND|OR|NOT)('|$)/.test(value)) {
+    return ["", value];
+  }
+  const text = value.replace(/\\(?=["'\\]|$)/g, "\\\\");
+  return text.includes('"') && !text.includes("'")
+    ? ["'", text]
+    : ['"', text.replaceAll('"', '\\"')];
+}
+
 /** False for values that a one-line query cannot hold, and for text that was not valid UTF-8. */
 export function canFilter({ name, value = "", searchable }: Field): boolean {
   return (

@@ -4,6 +4,7 @@ import { ChevronRight } from "lucide-react";
 import { oneLine } from "../../text/escapes";
 import { day, preciseClock } from "../../text/times";
 import type { Line } from "../model/line";
+import { nameInQuery, shownValue } from "../model/query";
 import { Details } from "./details";
 import { Highlighted } from "./highlighted";
 
@@ -18,6 +19,17 @@ interface Props {
   showsDay?: boolean;
   /** In a long list, only one line is reached with the Tab key, and the others with the arrows. */
   isTabStop?: boolean;
+}
+
+function Pair({ name, value, matches }: { name: string; value: string; matches: Line["matches"] }) {
+  const [quote, text] = shownValue(oneLine(value, VALUE_LENGTH_MAX));
+  return (
+    <span className="extra">
+      {` ${nameInQuery(oneLine(name, VALUE_LENGTH_MAX))}=${quote}`}
+      <Highlighted text={text} matches={matches} />
+      {quote}
+    </span>
+  );
 }
 
 export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop }: Props) {
@@ -46,11 +58,7 @@ export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop }: Props) 
           )}
           {extras.slice(0, EXTRAS_MAX).map(({ name, value = "null" }, index) => (
             // biome-ignore lint/suspicious/noArrayIndexKey: the elements of an array share a name.
-            <span key={index} className="extra">
-              {" "}
-              {oneLine(name, VALUE_LENGTH_MAX)}=
-              <Highlighted text={oneLine(value, VALUE_LENGTH_MAX)} matches={matches} />
-            </span>
+            <Pair key={index} name={name} value={value} matches={matches} />
           ))}
         </span>
       </button>
