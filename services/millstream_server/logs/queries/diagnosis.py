@@ -7,15 +7,14 @@ one topic.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from difflib import get_close_matches
 from itertools import islice
-from typing import Literal, NamedTuple
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
-from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.levels import LEVEL
+from millstream_server.logs.queries.language.needs import Need, needs_of
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.language.values import quoted_name
 
@@ -30,20 +29,6 @@ _COMPARED_MAX = 10
 _SIMILAR_MAX = 3
 _SIMILARITY_MIN = 0.7
 _LISTED_MAX = 8
-# `field=*` misses null, which a comparison of texts finds.
-_PROBES = {"field": '{0}=* OR {0}>=""', "number": "{0}>=0 OR {0}<0", "level": "{0}>=trace"}
-
-
-class _Need(NamedTuple):
-    name: str
-    kind: Literal["field", "number", "level"]
-
-    @property
-    def probe(self) -> str:
-        probe = _PROBES[self.kind]
-        if self.kind == "field" and Field(self.name).is_level:  # A format may imply the level.
-            probe = "{0}=* OR {0}=null OR {0}>=trace"
-        return probe.format(quoted_name(self.name))
 
 
 class _Topic:
@@ -61,7 +46,7 @@ class Diagnosis:
     """Collects the evidence from the scans of one search."""
 
     def __init__(self, query: Term | None, counting: search_pb.SearchCounting) -> None:
-        needs = dict.fromkeys(_needs(query, counting.fields))
+        needs = dict.fromkeys(needs_of(query, counting.fields))
         usable = (need for need in needs if len(need.name) <= _NAME_LENGTH_MAX)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
         self._interprets_lines = query is not None or bool(counting.fields)
@@ -71,7 +56,7 @@ class Diagnosis:
         self._numeric_names: set[str] = set()
         self._topics_of_old_leaders: set[str] = set()
         # Each warning keeps its text while it concerns the same topics, so clients show it once.
-        self._unmet: dict[tuple[_Need, tuple[str, ...]], str] = {}
+        self._unmet: dict[tuple[Need, tuple[str, ...]], str] = {}
 
     def ask(self, request: pb.SearchSpanRequest) -> None:
         """Add the probes that no line has matched yet to the request for a scan."""
@@ -94,7 +79,8 @@ class Diagnosis:
         topic.sampled_lines += results.sampled_lines
         topic.matched.update(results.matched)
         self._matched.update(results.matched)
-        if undecided := set(request.probes).difference(results.matched, results.excluded):
+        asked = set(request.probes).intersection(self._probes.values())
+        if undecided := asked.difference(results.matched, results.excluded):
             topic.open |= undecided
             topic.samples += bool(results.sampled_lines)
         if len(self._names) < _NAMES_MAX:
@@ -110,7 +96,7 @@ class Diagnosis:
         for need, probe in self._probes.items():
             if need.kind != "level" and probe in self._matched:
                 continue
-            if need.kind == "number" and _Need(need.name, "field").probe not in self._matched:
+            if need.kind == "number" and Need(need.name, "field").probe not in self._matched:
                 continue
             lacking = [name for name, topic in sampled.items() if probe not in topic.matched]
             if not lacking:
@@ -135,7 +121,7 @@ class Diagnosis:
             "query forms. Upgrade all brokers."
         ]
 
-    def _predicate(self, need: _Need) -> str:
+    def _predicate(self, need: Need) -> str:
         name = quoted_name(need.name)
         if need.kind == "level":
             where = "" if need.name == LEVEL.name else f" in the field {name}"
@@ -144,14 +130,6 @@ class Diagnosis:
             others = _suggestion(need.name, self._numeric_names, "Fields with numbers")
             return f"has a number in the field {name}.{others}"
         return f"has the field {name}.{_suggestion(need.name, self._names, 'Their fields')}"
-
-
-def _needs(query: Term | None, counted: Iterable[str]) -> Iterator[_Need]:
-    yield from (_Need(name, "field") for name in counted)
-    for condition in query.conditions() if query else ():
-        yield _Need(condition.field.name, "level" if condition.kind == "level" else "field")
-        if condition.kind == "number":
-            yield _Need(condition.field.name, "number")
 
 
 def _subject(topics: Sequence[str], *, is_certain: bool) -> str:

@@ -21,6 +21,7 @@ from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
+from millstream_server.logs.queries.no_hits import NoHits
 from millstream_server.logs.queries.old_leaders import interpret_hits
 from millstream_server.logs.queries.position import PartitionRange, Position
 from millstream_server.logs.queries.scope import Scope
@@ -72,6 +73,8 @@ class Search:
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = Totals(request.count.fields, context.memory_bytes)
         self._diagnosis = Diagnosis(parse_query(request.query), request.count)
+        # The part of a search before its cursor may have had hits.
+        self._no_hits = NoHits("" if request.cursor else request.query)
         self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
@@ -114,6 +117,7 @@ class Search:
                 yield response
         # A search that continues from a cursor knows nothing about the lines before it.
         self._diagnosis.conclude(is_complete=self._merge.is_done and not self._request.cursor)
+        self._no_hits.conclude(is_complete=self._merge.is_done and not self._failures())
         for counts in self._totals.pieces():
             yield self._response(counts=counts)
             await asyncio.sleep(0)
@@ -244,8 +248,10 @@ class Search:
         if partition.after is not None:
             request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
         self._diagnosis.ask(request)
+        self._no_hits.ask(request)
         response = await self._leaders.search_chunk(partition, request)
         self._diagnosis.take(request, response)
+        self._no_hits.take(response)
         if asked.interpret:
             await interpret_hits(response.hits)
         return response
@@ -302,7 +308,7 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
-            hints=[*(hint.text for hint in self._hints), *warnings],
+            hints=[*(hint.text for hint in self._hints), *self._no_hits.hints, *warnings],
             warnings=warnings,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),

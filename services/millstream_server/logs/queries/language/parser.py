@@ -97,6 +97,14 @@ def hints_about(text: str) -> list[foreign_syntax.Hint]:
     return sorted(dict.fromkeys(parser.hints), key=lambda hint: not hint.is_negated)[:_HINTS_MAX]
 
 
+def required_terms(text: str) -> list[tuple[str, Term]]:
+    """Return the outermost terms with their texts, or nothing if OR joins any of them. Raises
+    QueryError."""
+    parser = _Parser(text)
+    parser.parse()
+    return parser.alternatives[0] if len(parser.alternatives) == 1 else []
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self._text = text
@@ -106,6 +114,8 @@ class _Parser:
         self._unicode_classes = 0
         self._negations = 0
         self.hints: list[foreign_syntax.Hint] = []
+        #: For each side of the outermost OR, its terms with their texts.
+        self.alternatives: list[list[tuple[str, Term]]] = []
 
     def parse(self) -> Term | None:
         if len(self._text) > _QUERY_LENGTH_MAX:
@@ -147,11 +157,18 @@ class _Parser:
         return terms[0] if len(terms) == 1 else AnyOf(terms)
 
     def _all_of(self, depth: int) -> Term:
-        terms = [self._unary(depth)]
+        spelled = [self._spelled_unary(depth)]
         while self._next() not in ("", ")", "OR"):
             self._skip("AND")
-            terms.append(self._unary(depth))
+            spelled.append(self._spelled_unary(depth))
+        if not depth:
+            self.alternatives.append(spelled)
+        terms = [term for _, term in spelled]
         return terms[0] if len(terms) == 1 else AllOf(terms)
+
+    def _spelled_unary(self, depth: int) -> tuple[str, Term]:
+        start, term = self._at, self._unary(depth)
+        return self._text[start : self._at].strip(), term
 
     def _unary(self, depth: int) -> Term:
         token, start = self._next(), self._at
