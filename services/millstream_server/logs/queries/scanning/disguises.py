@@ -33,9 +33,11 @@ _NEXT = rb"((?:(?!\\{1,64}+[^nrt\"])[^#\x1b\x80-\xff])?)"
 _COLOUR = COLOUR.pattern.replace(r"\x1b", r"\x1b|\\u001[bB]").encode()
 # An escaped code after a backslash is in nested JSON, where removing it would leave that backslash.
 _USUAL_COLOURS = {
-    b"\x1b[": re.compile(rb"\x1b\[[0-9;]{0,32}m"),
-    b"\\u001b[": re.compile(rb"\\u001b\[(?<!\\.{7})[0-9;]{0,32}m"),
+    b"\x1b[": rb"\x1b\[[0-9;]{0,32}m",
+    b"\\u001b[": rb"\\u001b\[(?<!\\.{7})[0-9;]{0,32}m",
 }
+# A needle that begins like the end of a usual colour code. The group is its next byte.
+_COMPLETES_COLOUR = re.compile(rb"[u0b\[;]*+m(.)")
 # A disguise may itself be disguised, by an escape of these bytes or a colour code between these.
 _IN_DISGUISES = f"{ascii_lowercase}{digits}\\#".encode()
 _PAIRS_IN_DISGUISES = {
@@ -64,6 +66,18 @@ def _colour_pattern(start: bytes) -> re.Pattern[bytes]:
         % (re.escape(start), _COLOUR, _NEXT, len(start)),
         re.DOTALL,
     )
+
+
+def _removable_colours(needles: Iterable[bytes]) -> dict[bytes, re.Pattern[bytes]]:
+    """Return the patterns of the usual colour codes that cannot contain the start of a needle.
+
+    Records have no separator, so one that ends in ``ESC[3`` and one that begins with ``money`` look
+    like a code before ``oney``. A code therefore stays if such a needle may continue after it.
+    """
+    following = {found[1] for found in map(_COMPLETES_COLOUR.match, needles) if found}
+    spellings = bytes(byte for byte in range(256) if zero_digits(bytes([byte])) in following)
+    unless = b"(?![%b])" % re.escape(spellings + _TELLTALES) if following else b""
+    return {start: re.compile(pattern + unless) for start, pattern in _USUAL_COLOURS.items()}
 
 
 def _excerpts(data: Data) -> bytes | None:
@@ -111,6 +125,7 @@ class Disguises:
         self._bytes = set(b"".join([_IN_DISGUISES, *self._needles]))
         self._pairs = _PAIRS_IN_DISGUISES.union(*map(pairwise, self._needles))
         self._leading = {first for first, _ in self._pairs}
+        self._removable_colours = _removable_colours(self._needles)
         self._folded = {
             spelling: fold(character).encode()
             for character in FOLDS_TO_ASCII
@@ -141,7 +156,7 @@ class Disguises:
     def _has_only_harmless_colours(self, data: Data) -> bool:
         """True if the data has many colour codes, and removing them reveals neither a needle nor
         a disguise. This is several times faster than looking at each code."""
-        for start, pattern in _USUAL_COLOURS.items():
+        for start, pattern in self._removable_colours.items():
             if not self._is_any and stringzilla.count(data, start) > _PLACES_MAX:
                 pieces = pattern.split(data)
                 plain = b"".join(pieces)

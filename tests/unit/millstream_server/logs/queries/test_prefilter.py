@@ -92,3 +92,24 @@ def test_a_scan_finds_the_same_lines_as_parsing_every_line(row, monkeypatch):
 def test_usual_lines_that_do_not_match_are_not_parsed(query, text):
     for value in (text, json.dumps({"log": text, "stream": "stdout"})):
         assert Prefilter(parse_query(query).required()).positions_in(value.encode() * 500) == []
+
+
+@pytest.mark.parametrize("escape", ["\x1b", "\\u001b"])
+@pytest.mark.parametrize(
+    ("cut_off", "text", "word"),
+    [
+        ("[3", "mo\x1b[0mney", "money"),
+        ("[3", "mO\x1b[0mNEY", "money"),
+        ("[3", "m\x1b[0money", "money"),
+        ("[3", "m\x1b[Koney", "money"),
+        ("[3", "m#033[0money", "money"),
+        ("[", "25mi\x1b[0mles", "25miles"),
+        ("", "[ma\x1b[0min]", "[main]"),
+        ("[1;", "m\u0131ll", "mill"),
+    ],
+)
+def test_a_cut_off_colour_code_does_not_hide_the_next_record(escape, cut_off, text, word):
+    before = (f"{escape}[32mINFO{escape}[0m paid. " * 500 + escape + cut_off).encode()
+    query, [prefilter] = compiled(f'"{word}"')
+    assert query.matches(Line("t", None, text.encode(), ()))
+    assert any(at >= len(before) for at in prefilter.positions_in(before + text.encode()))
