@@ -110,9 +110,10 @@ class Publishing:
                     batches = _build_batches(
                         lines.values, lines.keys, lines.headers, times, _DEFAULT_OPTIONS
                     )
-                    await self._submit(topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True)[
-                        1
-                    ]
+                    _, done = self._submit(
+                        topic, partition, batches, _DEFAULT_OPTIONS, are_valid=True
+                    )
+                    await done
                     return
                 finally:
                     self._appender.budget.give_back(size)

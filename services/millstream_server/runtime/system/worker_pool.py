@@ -19,6 +19,7 @@ from millstream_server.runtime.system.worker_process import LENGTH
 _IDLE_S = 600
 # A worker that is still busy this long after its task was cancelled is killed.
 _CANCELLED_S = 0.25
+_FIRST_READ_BYTES = 256 * 1024
 _log = structlog.get_logger()
 
 
@@ -45,18 +46,21 @@ class _Worker:
     async def run(self, task: bytes) -> bytes:
         """Raises OSError if the process has exited."""
         await asyncio.get_running_loop().sock_sendall(self._socket, LENGTH.pack(len(task)) + task)
-        [length] = LENGTH.unpack(await self._receive(LENGTH.size))
-        return await self._receive(length)
-
-    async def _receive(self, length: int) -> bytes:
-        pieces = []
-        while length:
-            piece = await asyncio.get_running_loop().sock_recv(self._socket, length)
-            if not piece:
-                raise ConnectionResetError("the process has exited")
-            pieces.append(piece)
-            length -= len(piece)
+        # A worker sends nothing after a result, so one read usually returns all of it.
+        first = b""
+        while len(first) < LENGTH.size:
+            first += await self._receive(_FIRST_READ_BYTES)
+        pieces = [first[LENGTH.size :]]
+        missing = LENGTH.unpack_from(first)[0] - len(pieces[0])
+        while missing:
+            pieces.append(await self._receive(missing))
+            missing -= len(pieces[-1])
         return b"".join(pieces)
+
+    async def _receive(self, bytes_max: int) -> bytes:
+        if piece := await asyncio.get_running_loop().sock_recv(self._socket, bytes_max):
+            return piece
+        raise ConnectionResetError("the process has exited")
 
     async def close(self) -> int:
         """End the process, and return its exit code."""

@@ -1,17 +1,23 @@
 """Converts encoded log records to lines, on the event loop or in a worker. Does no I/O."""
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Any
 
 from google.protobuf.message import DecodeError
 from msgspec import Struct
-from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, ScopeLogs
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
 from millstream_server.logs.ingestion.otlp.json_messages import JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import records_in
-from millstream_server.logs.ingestion.otlp.log_records import PlainRecord, line_of, plain_record
+from millstream_server.logs.ingestion.otlp.log_records import (
+    Origin,
+    PlainRecord,
+    ScopeFields,
+    lines_of,
+    plain_record,
+)
+from millstream_server.logs.ingestion.otlp.protobuf_records import plain_records
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 
 # A current time in seconds, milliseconds or microseconds is smaller, and would fall in early 1970.
@@ -23,10 +29,10 @@ _UNIT_WARNING = (
 
 
 class ScopeRecords(Struct):
-    """Consecutive records of one scope, and the arguments of ``line_of`` that they share."""
+    """Consecutive records of one scope, and the arguments of ``lines_of`` that they share."""
 
-    origin: Mapping[str, Any]
-    scope_fields: Mapping[str, Any]
+    origin: Origin
+    scope_fields: ScopeFields
     line_bytes_max: int
     #: A result of ``Layout.scope_logs``.
     encoded: bytes
@@ -51,15 +57,18 @@ def convert(scopes: Sequence[ScopeRecords], are_json: bool) -> Converted:
     for scope in scopes:
         lines: list[bytes] = []
         timestamps_ms: list[int | None] = []
-        origin, scope_fields, bytes_max = scope.origin, scope.scope_fields, scope.line_bytes_max
-        for record in _records(scope.encoded, json_messages, result):
-            lines.append(line_of(origin, scope_fields, bytes_max, record))
-            time_ns = record.time_ns or record.observed_ns
-            if 0 < time_ns < _TIME_NS_MIN:
+        records = list(_records(scope.encoded, json_messages, result))
+        for line, time_ns, observed_ns in lines_of(
+            scope.origin, scope.scope_fields, scope.line_bytes_max, records
+        ):
+            lines.append(line)
+            if time_ns >= _TIME_NS_MIN:
+                timestamps_ms.append(time_ns // 1_000_000)
+                continue
+            if time_ns:
                 # No search of recent lines would find the line, and retention would delete it.
                 result.warnings.add(_UNIT_WARNING)
-                time_ns = record.observed_ns if record.observed_ns >= _TIME_NS_MIN else 0
-            timestamps_ms.append(time_ns // 1_000_000 or None)
+            timestamps_ms.append(observed_ns // 1_000_000 if observed_ns >= _TIME_NS_MIN else None)
         result.scopes.append((lines, timestamps_ms))
     result.unknown_field = json_messages.warning if json_messages else ""
     return result
@@ -71,7 +80,7 @@ def _records(
     if json_messages is not None:
         return _each_valid(scope_logs, partial(_of_json, json_messages), result)
     try:
-        return map(plain_record, ScopeLogs.FromString(scope_logs).log_records[:])
+        return plain_records(scope_logs)
     except DecodeError:
         return _each_valid(scope_logs, _of_protobuf, result)
 

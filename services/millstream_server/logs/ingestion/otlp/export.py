@@ -23,7 +23,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.ingestion.otlp.conversion import ScopeRecords, convert
 from millstream_server.logs.ingestion.otlp.json_export import WithJsonRecords
 from millstream_server.logs.ingestion.otlp.layout import Layout, Scope
-from millstream_server.logs.ingestion.otlp.log_records import fields_of, headers_and_origin
+from millstream_server.logs.ingestion.otlp.log_records import Origin, fields_of, headers_and_origin
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
 from millstream_server.logs.ingestion.otlp.repair import PRUNED_WARNING, decode
 from millstream_server.logs.ingestion.otlp.worker import convert_in_worker
@@ -56,13 +56,6 @@ _Message = TypeVar("_Message", bound=Message)
 _Result = TypeVar("_Result")
 
 
-class _SharedFields(Struct, frozen=True):
-    """The fields that a resource or a scope adds to each of its lines, and their rough size."""
-
-    values: dict[str, object] = {}
-    size_bytes: int = 0
-
-
 class LogExports:
     """Serves `Export`."""
 
@@ -91,7 +84,7 @@ class LogExports:
 class _Export(Struct):
     """One export in progress."""
 
-    _to_source: Callable[[Resource], tuple[Source, _SharedFields]]
+    _to_source: Callable[[Resource], tuple[Source, Origin]]
     _writer: LineWriter
     _request: bytes
     # The records that wait for their conversion, and the target of each entry.
@@ -134,23 +127,23 @@ class _Export(Struct):
             response.partial_success.error_message = "; ".join(filter(None, messages))
         return response
 
-    async def _target(self, resource: memoryview) -> tuple[Target | ServiceError, _SharedFields]:
+    async def _target(self, resource: memoryview) -> tuple[Target | ServiceError, Origin]:
         """Return a resource's target or the error that rejects its records, and its core fields."""
         try:
             source, origin = await self._shared(Resource, resource, self._to_source)
         except ServiceError as error:
-            return without_tracebacks(error), _SharedFields()
+            return without_tracebacks(error), Origin()
         return await self._writer.target(source), origin
 
     async def _add_scope(
-        self, target: Target, origin: _SharedFields, layout: Layout, scope: Scope
+        self, target: Target, origin: Origin, layout: Layout, scope: Scope
     ) -> None:
         try:
-            shared = await self._shared(InstrumentationScope, scope.encoded, _scope_fields)
+            shared = await self._shared(InstrumentationScope, scope.encoded, fields_of)
         except ServiceError as error:
             await self._reject(len(scope.records), error)
             return
-        line_bytes = _LINE_BYTES + origin.size_bytes + shared.size_bytes
+        line_bytes = _LINE_BYTES + len(origin.text) + len(shared.logger) + len(shared.details)
         rest = scope.records
         while rest:
             records = layout.first_records(rest, _PIECE_BYTES - self._piece_bytes, line_bytes)
@@ -159,9 +152,7 @@ class _Export(Struct):
                 await self._reject(1, _too_large(LogRecord, size))
                 continue
             encoded = layout.scope_logs(self._request, records)
-            self._piece.append(
-                ScopeRecords(origin.values, shared.values, target.line_bytes_max, encoded)
-            )
+            self._piece.append(ScopeRecords(origin, shared, target.line_bytes_max, encoded))
             self._targets.append(target)
             self._piece_bytes += size + len(records) * line_bytes
             if rest or self._piece_bytes >= _PIECE_BYTES:
@@ -229,11 +220,7 @@ def _converted(
 _cached: Callable[..., tuple[Any, bool]] = lru_cache(maxsize=_CACHED_MAX)(_converted)
 
 
-def _source_of(topic: str, key: str, resource: Resource) -> tuple[Source, _SharedFields]:
+def _source_of(topic: str, key: str, resource: Resource) -> tuple[Source, Origin]:
     attributes, origin = headers_and_origin(resource)
     source = Source.of(topic_of(topic, attributes), key_of(key, attributes), attributes)
-    return source, _SharedFields(origin, len(repr(origin)))
-
-
-def _scope_fields(scope: InstrumentationScope) -> _SharedFields:
-    return _SharedFields(fields_of(scope), scope.ByteSize())
+    return source, origin

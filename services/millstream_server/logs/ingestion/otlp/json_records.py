@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec import Meta, Struct
 
-from millstream_server.logs.ingestion.otlp.log_records import Double, PlainRecord
+from millstream_server.logs.ingestion.otlp.log_records import Double, PlainRecord, Scalars
 
 # Deeper values may need to be pruned.
 _DEPTH_MAX = 16
@@ -53,19 +53,19 @@ def usual_record(text: bytes) -> PlainRecord | None:
         time_ns, observed_ns = int(record.time_unix_nano), int(record.observed_time_unix_nano)
         if (time_ns | observed_ns) >> 64:
             return None
-        return PlainRecord(
+        scalars = Scalars(
             time_ns,
             observed_ns,
             record.severity_number,
             record.severity_text,
-            _plain(record.body, 0),
-            {pair.key: _plain(pair.value, 0) for pair in record.attributes},
             record.event_name,
             bytes.fromhex(record.trace_id),
             bytes.fromhex(record.span_id),
             record.flags,
             record.dropped_attributes_count,
         )
+        attributes = {pair.key: _plain(pair.value, 0) for pair in record.attributes}
+        return scalars, _plain(record.body, 0), attributes
     except (ValueError, OverflowError, RecursionError, msgspec.DecodeError):
         return None
 

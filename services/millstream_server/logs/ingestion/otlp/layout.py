@@ -78,7 +78,7 @@ class Layout:
         self, request: memoryview, at: int, size: int, step_ends: Iterator[bool]
     ) -> Generator[None, None, int]:
         """Scan a `ScopeLogs`, and return the bytes of its scope, counted once per record."""
-        scopes, begins = self._scopes, self.begins
+        scopes, begins, ends = self._scopes, self.begins, self.ends
         start, first = len(scopes), len(begins)
         for tag, begin, end in fields(request, at, size):
             if next(step_ends):
@@ -87,7 +87,7 @@ class Layout:
                 scopes += request[begin:end]
             elif tag == _SECOND:
                 begins.append(begin)
-                self.ends.append(end)
+                ends.append(end)
         if len(begins) > EXPORT_RECORDS_MAX:
             raise _too_large()
         if count := len(begins) - first:
@@ -120,6 +120,8 @@ class Layout:
         def size_up_to(last: int) -> int:
             return self.span_bytes(records[0], last) + (last + 1 - records[0]) * bytes_per_record
 
+        if size_up_to(records[-1]) <= bytes_max:
+            return records
         return records[: bisect_right(records, bytes_max, lo=1, key=size_up_to)]
 
     def scope_logs(self, request: bytes, records: range) -> bytes:

@@ -3,14 +3,17 @@
 A record's value is a line of JSON. It has the same core fields as the lines that
 ``millstream.logging`` writes, so that one query finds both. Those that come from attributes follow
 OpenTelemetry's semantic conventions for resources and exceptions.
+
+A line is joined from pieces of text, so that the fields that lines share are encoded only once.
 """
 
 import json
 import math
 from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
+from typing import Any
 
 import msgspec
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
@@ -27,6 +30,10 @@ _DERIVED_FROM = frozenset(
     {*_ORIGIN.values(), "exception.type", "exception.message", "exception.stacktrace"}
 )
 _encode = json.JSONEncoder(ensure_ascii=False).encode
+_quote = json.encoder.encode_basestring
+_format = msgspec.json.format
+# The fields of a severity are cached, unless its text is longer than this.
+_CACHED_LENGTH_MAX = 32
 
 
 class Double(float):
@@ -39,15 +46,13 @@ class Double(float):
 _encode_compactly = msgspec.json.Encoder(enc_hook=lambda number: msgspec.Raw(repr(number))).encode
 
 
-class PlainRecord(msgspec.Struct, gc=False):
-    """A log record whose body and attributes have JSON's types."""
+class Scalars(msgspec.Struct, gc=False):
+    """The fields of a `LogRecord` other than its body and its attributes."""
 
-    time_ns: int
-    observed_ns: int
+    time_unix_nano: int
+    observed_time_unix_nano: int
     severity_number: int
     severity_text: str
-    body: object
-    attributes: dict[str, object]
     event_name: str
     trace_id: bytes
     span_id: bytes
@@ -55,70 +60,122 @@ class PlainRecord(msgspec.Struct, gc=False):
     dropped_attributes_count: int
 
 
+#: A log record, with its body and its attributes in JSON's types.
+PlainRecord = tuple[Scalars | LogRecord, object, dict[str, object]]
+
+
+class Origin(msgspec.Struct, frozen=True):
+    """The core fields that a resource adds to each of its lines, and their text in a line."""
+
+    values: Mapping[str, Any] = {}
+    text: str = ""
+
+
+class ScopeFields(msgspec.Struct, frozen=True):
+    """The text that a scope adds to each of its lines, before the message and at the end."""
+
+    logger: str
+    details: str
+
+
+def bodies_of(records: Iterable[LogRecord]) -> list[object]:
+    """Return the bodies of records in JSON's types."""
+    return [record.body.string_value or _plain(record.body) for record in records]
+
+
 def plain_record(record: LogRecord) -> PlainRecord:
     """Convert the values of a Protobuf record."""
-    return PlainRecord(
-        record.time_unix_nano,
-        record.observed_time_unix_nano,
-        record.severity_number,
-        record.severity_text,
-        record.body.string_value or _plain(record.body),
-        _object(record.attributes),
-        record.event_name,
-        record.trace_id,
-        record.span_id,
-        record.flags,
-        record.dropped_attributes_count,
-    )
+    return record, _plain(record.body), _object(record.attributes)
 
 
-def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dict[str, object]]:
+def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], Origin]:
     """Return the attributes of a resource as header values, and the core fields that it adds to
     each of its lines."""
     headers = {pair.key: _header_value(pair.value) for pair in resource.attributes}
-    return headers, _origin(_object(resource.attributes))
+    values = _origin(_object(resource.attributes))
+    return headers, Origin(values, _members(values))
 
 
-def fields_of(scope: InstrumentationScope) -> dict[str, object]:
+def fields_of(scope: InstrumentationScope) -> ScopeFields:
     """Return the fields that a scope adds to each of its lines."""
-    fields = {
-        "logger": scope.name,
-        "scope_version": scope.version,
-        "scope_attributes": _object(scope.attributes),
-    }
-    return {name: value for name, value in fields.items() if value}
+    return ScopeFields(
+        f'"logger": {_quote(scope.name)}, ' if scope.name else "",
+        _present(scope_version=scope.version, scope_attributes=_object(scope.attributes)),
+    )
 
 
-def line_of(
-    origin: Mapping[str, object],
-    scope_fields: Mapping[str, object],
-    bytes_max: int,
-    record: PlainRecord,
-) -> bytes:
-    """Return the JSON line for a log record.
+def lines_of(
+    origin: Origin, scope: ScopeFields, bytes_max: int, records: Sequence[PlainRecord]
+) -> Iterator[tuple[bytes, int, int]]:
+    """Yield the JSON line of each record, its time and its observed time.
 
-    A line that would exceed ``bytes_max`` omits the core fields that only repeat attributes.
+    A line that would exceed ``bytes_max`` omits the core fields that only repeat attributes. The
+    loop avoids calls of Python functions, which would be a large part of its cost.
     """
-    time_ns, attributes = record.time_ns or record.observed_ns, record.attributes
-    fields: dict[str, object] = {"time": _time(time_ns)} if time_ns else {}
-    if level := record.severity_text.upper() or _LEVELS.get(record.severity_number, ""):
-        fields["level"] = level
-    if "logger" in scope_fields:
-        fields["logger"] = scope_fields["logger"]
-    fields["message"] = record.body
-    derived = origin
-    if not _DERIVED_FROM.isdisjoint(attributes):
-        derived = {**_origin(attributes), **origin, **_exception(attributes)}
-    fields |= derived
-    _add_details(fields, record, level)
-    fields |= scope_fields
+    logger, details = scope.logger, scope.details
+    all_members = _members_of_each([attributes for _, _, attributes in records])
+    for (record, body, attributes), members in zip(records, all_members, strict=True):
+        time = observed = ""
+        if observed_ns := record.observed_time_unix_nano:
+            digits = str(observed_ns).zfill(10)
+            observed = f', "observed_time": "{_second(digits[:-9])}.{digits[-9:]}Z"'
+        if time_ns := record.time_unix_nano or observed_ns:
+            digits = str(time_ns).zfill(10)
+            time = f'"time": "{_second(digits[:-9])}.{digits[-9:]}Z", '
+        text = record.severity_text
+        severity_of = _cached_severity if len(text) <= _CACHED_LENGTH_MAX else _severity
+        level, severity = severity_of(text, record.severity_number)
+        message = _quote(body) if type(body) is str else _json(body)
+        derived = origin.text
+        if not _DERIVED_FROM.isdisjoint(attributes):
+            derived = _members({**_origin(attributes), **origin.values, **_exception(attributes)})
+        listed = f', "attributes": {{{members}}}' if members else ""
+        event = f', "event_name": {_quote(name)}' if (name := record.event_name) else ""
+        # An id of only zeros is invalid, and means that the record is part of no trace.
+        trace = f', "trace_id": "{raw.hex()}"' if any(raw := record.trace_id) else ""
+        span = f', "span_id": "{raw.hex()}"' if any(raw := record.span_id) else ""
+        flags = f', "trace_flags": {bits}' if (bits := record.flags) else ""
+        count = record.dropped_attributes_count
+        dropped = f', "dropped_attributes_count": {count}' if count else ""
+        for core in (derived, ""):
+            line = (
+                f'{{{time}{level}{logger}"message": {message}{core}{listed}{severity}{event}'
+                f"{trace}{span}{flags}{observed}{dropped}{details}}}"
+            ).encode()
+            if len(line) <= bytes_max:
+                break
+        yield line, time_ns, observed_ns
+
+
+def _json(value: object) -> str:
     # Formatting adds a space after each comma and colon.
-    line = msgspec.json.format(_encode_compactly(fields), indent=0)
-    if len(line) <= bytes_max:
-        return line
-    for name in derived:
-        del fields[name]
-    return msgspec.json.format(_encode_compactly(fields), indent=0)
+    return _format(_encode_compactly(value), indent=0).decode()
+
+
+def _members(fields: Mapping[str, object]) -> str:
+    """Return the fields as JSON, each after a comma."""
+    return f", {_json(fields)[1:-1]}" if fields else ""
+
+
+def _members_of_each(objects: list[dict[str, object]]) -> list[str]:
+    """Return each object as JSON, without its braces."""
+    # Encoding all at once is much cheaper. There are too many parts if an object contains "}, {".
+    parts = _json(objects)[2:-2].split("}, {", len(objects))
+    return parts if len(parts) == len(objects) else [_json(fields)[1:-1] for fields in objects]
+
+
+def _present(**fields: object) -> str:
+    return _members({name: value for name, value in fields.items() if value})
+
+
+def _severity(text: str, number: int) -> tuple[str, str]:
+    """Return the field ``level``, and the fields with the original severity."""
+    level = text.upper() or _LEVELS.get(number, "")
+    original = _present(severity_text="" if text == level else text, severity_number=number)
+    return f'"level": {_quote(level)}, ' if level else "", original
+
+
+_cached_severity = lru_cache(maxsize=256)(_severity)
 
 
 def _origin(attributes: Mapping[str, object]) -> dict[str, object]:
@@ -149,46 +206,23 @@ def _text(value: object) -> str:
     return value if isinstance(value, str) else "" if value is None else _encode(value)
 
 
-def _add_details(fields: dict[str, object], record: PlainRecord, level: str) -> None:
-    if attributes := record.attributes:
-        fields["attributes"] = attributes
-    if (text := record.severity_text) and text != level:
-        fields["severity_text"] = text
-    if number := record.severity_number:
-        fields["severity_number"] = number
-    if event_name := record.event_name:
-        fields["event_name"] = event_name
-    # An id of only zeros is invalid, and means that the record is part of no trace.
-    if any(trace_id := record.trace_id):
-        fields["trace_id"] = trace_id.hex()
-    if any(span_id := record.span_id):
-        fields["span_id"] = span_id.hex()
-    if flags := record.flags:
-        fields["trace_flags"] = flags
-    if observed_ns := record.observed_ns:
-        fields["observed_time"] = _time(observed_ns)
-    if dropped := record.dropped_attributes_count:
-        fields["dropped_attributes_count"] = dropped
-
-
-def _time(time_ns: int) -> str:
-    digits = str(time_ns).zfill(10)
-    return f"{_second(digits[:-9])}.{digits[-9:]}Z"
-
-
 @lru_cache(maxsize=256)  # the records of one export usually cover only a few seconds
 def _second(seconds: str) -> str:
     return f"{datetime.fromtimestamp(int(seconds), UTC):%Y-%m-%dT%H:%M:%S}"
 
 
+def items_of(pairs: Sequence[KeyValue]) -> list[tuple[str, object]]:
+    """Return the keys of attributes, and their values in JSON's types."""
+    # Slicing copies the repeated field to a list, which is much faster to iterate over. Trying the
+    # two usual types is cheaper than asking for the type.
+    return [
+        (pair.key, (value := pair.value).string_value or value.int_value or _plain(value))
+        for pair in pairs[:]
+    ]
+
+
 def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
-    values: dict[str, object] = {}
-    # Slicing copies the repeated field to a list, which is much faster to iterate over.
-    for pair in pairs[:]:
-        value = pair.value
-        # Trying the two usual types is cheaper than asking for the type.
-        values[pair.key] = value.string_value or value.int_value or _plain(value)
-    return values
+    return dict(items_of(pairs))
 
 
 def _plain(value: AnyValue) -> object:

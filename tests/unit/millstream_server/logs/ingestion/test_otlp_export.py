@@ -12,13 +12,19 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
-from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, ScopeLogs
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.logs.ingestion.otlp.log_records import line_of, plain_record
+from millstream_server.logs.ingestion.otlp.log_records import (
+    Origin,
+    ScopeFields,
+    lines_of,
+    plain_record,
+)
+from millstream_server.logs.ingestion.otlp.protobuf_records import plain_records
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP, decode
 from tests.fakes.broker_node import with_config
 
@@ -348,4 +354,19 @@ def test_a_line_has_the_same_text_as_from_the_json_module(number, key, bytes_max
     value = AnyValue(double_value=number)
     record = LogRecord(body=value, attributes=[KeyValue(key=key, value=value)])
     expected = json.dumps({"message": number, "attributes": {key: number}}, ensure_ascii=False)
-    assert line_of({}, {}, bytes_max, plain_record(record)) == expected.encode()
+    [(line, _, _)] = lines_of(Origin(), ScopeFields("", ""), bytes_max, [plain_record(record)])
+    assert line == expected.encode()
+
+
+@pytest.mark.parametrize("text", ["plain", "}, {", '"}, {"', "\x00\x7f\u2028é\\"])
+def test_records_that_share_attributes_keep_their_own_values_and_order(text: str) -> None:
+    lists = [[], [("a", text), ("b", "1")], [], [("b", "1"), ("a", text), ("b", "2")], [(text, "")]]
+    scope = ScopeLogs()
+    for pairs in lists:
+        attributes = [KeyValue(key=key, value=AnyValue(string_value=value)) for key, value in pairs]
+        scope.log_records.add(body=AnyValue(string_value=text), attributes=attributes)
+    records = list(plain_records(scope.SerializeToString()))
+    lines = lines_of(Origin(), ScopeFields("", ""), 1_000, records)
+    for (line, _, _), pairs in zip(lines, lists, strict=True):
+        fields = {"message": text, "attributes": dict(pairs)} if pairs else {"message": text}
+        assert line == json.dumps(fields, ensure_ascii=False).encode()

@@ -21,7 +21,12 @@ from millstream_server.logs.ingestion.otlp.json_export import JsonExport
 from millstream_server.logs.ingestion.otlp.json_messages import PARSED_BYTES_MAX, JsonMessages
 from millstream_server.logs.ingestion.otlp.json_records import usual_record
 from millstream_server.logs.ingestion.otlp.layout import Layout
-from millstream_server.logs.ingestion.otlp.log_records import line_of, plain_record
+from millstream_server.logs.ingestion.otlp.log_records import (
+    Origin,
+    ScopeFields,
+    lines_of,
+    plain_record,
+)
 from millstream_server.logs.ingestion.otlp.rejections import Rejections
 from millstream_server.logs.ingestion.otlp.repair import TOO_DEEP
 from millstream_server.runtime.rpc.callers import Caller
@@ -74,7 +79,7 @@ def contents_of(request: bytes, are_json: bool) -> list[Any]:
     list(layout.scan(memoryview(request)))
     for scope in layout.scopes():
         records = layout.scope_logs(request, scope.records)
-        converted = convert([ScopeRecords({}, {}, 10**6, records)], are_json)
+        converted = convert([ScopeRecords(Origin(), ScopeFields("", ""), 10**6, records)], are_json)
         contents.append((bytes(scope.resource), bytes(scope.encoded), converted))
     return contents
 
@@ -143,7 +148,8 @@ def test_direct_decoding_agrees_with_the_full_json_mapping() -> None:
     for text, record in usual.items():
         messages = JsonMessages()
         full = plain_record(LogRecord.FromString(messages.encode(LogRecord.DESCRIPTOR, text)))
-        assert (line_of({}, {}, 0, record), messages.warning) == (line_of({}, {}, 0, full), "")
+        line, expected = lines_of(Origin(), ScopeFields("", ""), 0, [record, full])
+        assert (line, messages.warning) == (expected, "")
 
 
 def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
