@@ -53,10 +53,10 @@ def time_is_up() -> bool:
     return share is not None and share.budget.time_is_up()
 
 
-async def yield_time_slice() -> None:
-    """Let other work run before the calling task continues."""
+async def yield_time_slice(*, new: bool = False) -> None:
+    """Let other work run before the calling task continues. For ``new``, see ``Share.queue``."""
     share = _share.get()
-    await (asyncio.sleep(0) if share is None else _Turn(share, new=False))
+    await (asyncio.sleep(0) if share is None else _Turn(share, new=new))
 
 
 class _Turn:

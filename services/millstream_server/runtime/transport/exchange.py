@@ -3,8 +3,9 @@ from browsers."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
+
+from msgspec import Struct
 
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
@@ -14,8 +15,7 @@ from millstream_server.runtime.transport.server_call import FindHandler
 from millstream_server.runtime.transport.time_budget import Share
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(Struct, frozen=True):
     """The method, path and headers of a request, and the identity of its sender."""
 
     method: bytes
@@ -38,8 +38,11 @@ class Exchange(Protocol):
     """The body of one request, and its response, over HTTP/1.1 or HTTP/2. Data for a client that
     has disconnected is dropped."""
 
-    async def body(self) -> bytes:
-        """The whole body of the request. Raises MessageFault."""
+    #: Called before the request's task is cancelled because no response can be sent any more.
+    on_abandoned: Callable[[], None] | None
+
+    async def body(self, timeout_s: float) -> bytes:
+        """The whole body of the request. Raises MessageFault or TimeoutError."""
 
     def respond(self, status: int, fields: Fields) -> None:
         """Send the status and the headers of the response."""

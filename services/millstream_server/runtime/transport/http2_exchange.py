@@ -30,6 +30,7 @@ class Http2Exchange:
         self._end_stream = end_stream
         self._fault: MessageFault | None = None
         self._lost = False
+        self.on_abandoned: Callable[[], None] | None = None
         self.stream = Stream(
             stream_id,
             self,
@@ -47,6 +48,8 @@ class Http2Exchange:
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``."""
         self._lost = True
+        if self.on_abandoned is not None:
+            self.on_abandoned()
         self.task.cancel()
 
     def message_refused(self, fault: MessageFault) -> None:
@@ -58,9 +61,11 @@ class Http2Exchange:
         """See ``StreamOwner``."""
         self._arrived.set()
 
-    async def body(self) -> bytes:
+    async def body(self, timeout_s: float) -> bytes:
         """See ``Exchange``."""
-        await self._arrived.wait()
+        if not self._arrived.is_set():
+            async with asyncio.timeout(timeout_s):
+                await self._arrived.wait()
         if self._fault is not None:
             raise self._fault
         return await self.stream.receive() or b""

@@ -15,6 +15,7 @@ from millstream.transport.messages import MessageFault
 from millstream.transport.stream import Handle, Stream
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_server.runtime.transport.client_tasks import (
+    current_share,
     start_client_task,
     time_is_up,
     yield_time_slice,
@@ -141,6 +142,24 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         # code.
         self.task.add_done_callback(self._handler_ended)
 
+    async def run(self, find_handler: FindHandler) -> None:
+        """Like ``start``, but in the calling client task, which must have no further work."""
+        share, sent_s = current_share(), self._connection.loop.time()
+        assert share is not None
+        self.task = asyncio.current_task()
+        try:
+            if share.budget.behind:
+                await yield_time_slice(new=True)
+            await self._serve_in_time(find_handler, share, sent_s)
+        finally:
+            self.task = None
+            self._connection.call_ended(self)
+
+    def abandon(self) -> None:
+        """End the call without a status. The caller then cancels its task."""
+        self._cancelled = True
+        self._end()
+
     def _handler_ended(self, _: object) -> None:
         self._connection.call_ended(self)
 
@@ -148,8 +167,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``: the client cancelled the call, or is gone."""
-        self._cancelled = True
-        self._end()
+        self.abandon()
         if self.task is not None:
             self.task.cancel()
 

@@ -12,7 +12,6 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.tracebacks import without_tracebacks
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.transport.client_tasks import current_share
 from millstream_server.runtime.transport.exchange import Exchange, Request
 from millstream_server.runtime.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_server.runtime.web.converter import Converter
@@ -70,7 +69,6 @@ class WebCall:
         self._translation = translation
         self._message: bytes | None = b""
         self._first_metadata: Fields = []
-        self._ended = asyncio.Event()
 
     async def run(self) -> None:
         """Read the request, and serve it."""
@@ -98,22 +96,15 @@ class WebCall:
         self._translation.begin()
         call = ServerCall(self, self._method, self._request.fields, timeout_s)
         call.stream = self
-        call.start(find_handler, current_share(), self.loop.time())
-        try:
-            await self._ended.wait()
-        except asyncio.CancelledError:
-            call.stream_lost(None, "the client has disconnected")
-            await self._ended.wait()
-            raise
+        self._context.exchange.on_abandoned = call.abandon
+        await call.run(find_handler)
 
     async def _read(self, exchange: Exchange) -> bytes:
         if (anonymous := self._request.anonymous) is not None and not anonymous.bytes_max:
             with suppress(TimeoutError):
-                async with asyncio.timeout(_DISCARD_S):
-                    await exchange.body()
+                await exchange.body(_DISCARD_S)
             return b""
-        async with asyncio.timeout(self._context.body_timeout_s):
-            data = await exchange.body()
+        data = await exchange.body(self._context.body_timeout_s)
         return await self._translation.request(data)
 
     async def wait(self) -> None:
@@ -146,7 +137,10 @@ class WebCall:
 
     def call_ended(self, call: "ServerCall[WebCall]") -> None:
         """See ``CallConnection``."""
-        self._ended.set()
+        exchange = self._context.exchange
+        # After a deadline, the connection may already serve its next request.
+        if exchange.on_abandoned == call.abandon:
+            exchange.on_abandoned = None
 
 
 def _rejecting(

@@ -1,17 +1,15 @@
-"""The server's end of an HTTP/1.1 connection: one request at a time, parsed by h11."""
+"""The server's end of an HTTP/1.1 connection: one request at a time."""
 
 import asyncio
 import math
 import socket
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
-from dataclasses import replace
-from functools import lru_cache
-from http.client import responses
 from typing import cast
 
 import grpc
 import h11
+from msgspec.structs import replace
 
 from millstream.transport.connection import Limits, shared_buffer
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
@@ -31,11 +29,13 @@ from millstream_server.runtime.transport.pending_logins import (
 )
 from millstream_server.runtime.transport.read_scheduler import SMALL_READ_BYTES
 from millstream_server.runtime.transport.time_budget import Share
+from millstream_server.runtime.web.http1_requests import Head, Mark, RequestParser
+from millstream_server.runtime.web.http1_responses import CONTINUE, ResponseEncoder
 
 _KEEPALIVE_PROBES = 3
+_TIMER_RESOLUTION_S = 0.001
 # Writes wait while this much is unsent. With TLS, the default is eight times as much.
 _BUFFERED_BYTES_MAX = 64 * 1024
-_END_OF_MESSAGE = h11.EndOfMessage()
 
 
 class Http1Connection(Accepted):
@@ -69,10 +69,18 @@ class Http1Connection(Accepted):
         self._on_refused = on_refused
         self._loop = asyncio.get_running_loop()
         self._buffer = shared_buffer(self._loop)
-        self._http = h11.Connection(h11.SERVER, HEADER_LIST_BYTES_MAX)
+        self._parser = RequestParser()
+        # The method and the version of the current request. They are empty once its response ends.
+        self._method = self._version = b""
+        self._response: ResponseEncoder | None = None
+        self.on_abandoned: Callable[[], None] | None = None
         self._transport: asyncio.Transport
         self._peer = ""
-        self._idle: asyncio.TimerHandle
+        # A request does not reset the timer, which is expensive. The timer checks when the
+        # connection became idle (None during a request), and how much was unsent at that time.
+        self._idle_timer: asyncio.TimerHandle
+        self._idle_since_s: float | None = None
+        self._unsent_bytes = 0
         self._tasks: set[asyncio.Task[None]] = set()
         self._writable = asyncio.Event()
         self._writable.set()
@@ -94,6 +102,7 @@ class Http1Connection(Accepted):
         self._peer = address_of(transport.get_extra_info("peername"))
         self._transport.set_write_buffer_limits(_BUFFERED_BYTES_MAX)
         self._begin_idling()
+        self._idle_timer = self._loop.call_later(self._idle_timeout_s, self._check_idle)
         if self._pending_logins is not None:
             self._pending_login = self._pending_logins.add(self, self._transport)
         _set_options(transport.get_extra_info("socket"), self._limits)
@@ -106,7 +115,7 @@ class Http1Connection(Accepted):
         """See ``asyncio.BufferedProtocol``."""
         if self._discards_input:
             return
-        self._http.receive_data(bytes(self._buffer[:nbytes]))
+        self._parser.feed(bytes(self._buffer[:nbytes]))
         if self._share.budget.behind:
             self._defer()
         else:
@@ -122,7 +131,7 @@ class Http1Connection(Accepted):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.BaseProtocol``."""
-        self._idle.cancel()
+        self._idle_timer.cancel()
         self._abandon()
         if self._pending_login is not None:
             self._pending_login.forget()
@@ -134,21 +143,21 @@ class Http1Connection(Accepted):
     def _parse(self) -> None:
         while not (self._discards_input or self._screening):
             try:
-                event = self._http.next_event()
+                event = self._parser.next_event()
             except h11.RemoteProtocolError as error:
                 self._reject(error.error_status_hint, str(error))
                 return
-            if type(event) is h11.Request:
+            if event is None:
+                return
+            if type(event) is Head:
                 self._begin(event)
-            elif type(event) is h11.Data:
-                self._hold(event.data)
-            elif type(event) is h11.EndOfMessage:
+            elif type(event) is bytes:
+                self._hold(event)
+            elif event is Mark.END_OF_BODY:
                 self._arrived.set()
-            elif event is h11.PAUSED:
+            else:
                 # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
                 self._discards_input = True
-            else:
-                return
             if self._share.budget.time_is_up():
                 self._defer()
                 return
@@ -165,13 +174,13 @@ class Http1Connection(Accepted):
             self._transport.resume_reading()
             self._parse()
 
-    def _begin(self, head: h11.Request) -> None:
-        fields = list(head.headers)
+    def _begin(self, head: Head) -> None:
+        self._method, self._version, fields = head.method, head.version, head.fields
         if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
             # A proxy might disagree about where the body ends (RFC 9112, section 6.1).
             self._reject(400, "the request has both content-length and transfer-encoding")
             return
-        self._idle.cancel()
+        self._idle_since_s = None
         self._arrived.clear()
         # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
@@ -218,7 +227,7 @@ class Http1Connection(Accepted):
         try:
             await self._handler(request, self)
         except Exception:
-            self.close()  # no timer runs while a request is served
+            self.close()  # no timeout applies while a request is served
             raise
 
     def _hold(self, data: bytes) -> None:
@@ -247,7 +256,7 @@ class Http1Connection(Accepted):
         reason = shortened(f"HTTP/1.1: {why}")
         self._on_refused(self._peer, reason)
         self._abandon()
-        if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+        if self._response is None:
             self.respond(status, [(b"content-length", b"0")])
             self.end(b"")
         else:
@@ -255,13 +264,15 @@ class Http1Connection(Accepted):
 
     # ``Exchange``
 
-    async def body(self) -> bytes:
+    async def body(self, timeout_s: float) -> bytes:
         """See ``Exchange``."""
-        if self._http.they_are_waiting_for_100_continue:
+        if self._parser.expects_continue:
             if not self._body.bytes_max:
                 return b""
-            self._send(h11.InformationalResponse(status_code=100, headers=[], reason="Continue"))
-        await self._arrived.wait()
+            self._send(CONTINUE)
+        if not self._arrived.is_set():
+            async with asyncio.timeout(timeout_s):
+                await self._arrived.wait()
         if self._fault is not None:
             raise self._fault
         body = self._body.last()
@@ -270,52 +281,58 @@ class Http1Connection(Accepted):
 
     def respond(self, status: int, fields: Fields) -> None:
         """See ``Exchange``."""
-        if self._last or self._discards_input or self._http.their_state is not h11.DONE:
-            fields = [*fields, (b"connection", b"close")]
-        self._send(_response_head(status, tuple(fields)))
+        closes = self._last or self._discards_input or not self._parser.allows_next
+        self._response = ResponseEncoder(self._method, self._version, status, fields, closes=closes)
+        self._send(self._response.begin())
 
     async def write(self, data: bytes | memoryview) -> None:
         """See ``Exchange``."""
-        self._send(h11.Data(bytes(data)))
+        assert self._response is not None
+        self._send(self._response.part(data))
         await self._writable.wait()
 
     def end(self, data: bytes) -> None:
         """See ``Exchange``."""
-        if data:
-            self._send(h11.Data(data))
-        self._send(_END_OF_MESSAGE)
+        assert self._response is not None
+        self._send(self._response.end(data))
         if self._transport.is_closing():
             return
+        self._method = self._version = b""
         self._drop_body()
-        self._idle.cancel()
         self._begin_idling()
-        if self._discards_input or self._http.their_state is h11.SEND_BODY:
+        if self._discards_input or self._parser.is_in_body:
             # Closing while the client is sending would reset the connection before the client has
             # read the error.
             self._discards_input = True
             if self._transport.can_write_eof():
                 with suppress(OSError):  # the client is gone
                     self._transport.write_eof()
-        elif self._last or self._http.our_state is not h11.DONE:
+        elif self._last or self._response.closes:
             self._close_when_sent()
         else:
-            self._http.start_next_cycle()
+            self._response = None
+            self._parser.start_next()
 
-    def _send(self, event: h11.Event) -> None:
-        if not self._transport.is_closing() and (data := self._http.send(event)):
+    def _send(self, data: bytes) -> None:
+        if data and not self._transport.is_closing():
             self._transport.write(data)
 
     # Closing
 
     def _begin_idling(self) -> None:
-        unsent = self._transport.get_write_buffer_size()
-        self._idle = self._loop.call_later(self._idle_timeout_s, self._idled, unsent)
+        self._idle_since_s = self._loop.time()
+        self._unsent_bytes = self._transport.get_write_buffer_size()
 
-    def _idled(self, unsent_before: int) -> None:
-        if self._transport.get_write_buffer_size() < unsent_before:
+    def _check_idle(self) -> None:
+        idle_s = 0.0 if self._idle_since_s is None else self._loop.time() - self._idle_since_s
+        if idle_s >= self._idle_timeout_s:
+            if self._transport.get_write_buffer_size() >= self._unsent_bytes:
+                self.close()
+                return
             self._begin_idling()  # the client is still reading the last response
-        else:
-            self.close()
+            idle_s = 0.0
+        delay_s = max(self._idle_timeout_s - idle_s, _TIMER_RESOLUTION_S)
+        self._idle_timer = self._loop.call_later(delay_s, self._check_idle)
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
         """See ``Accepted``."""
@@ -324,7 +341,7 @@ class Http1Connection(Accepted):
     def shut_down(self) -> None:
         """See ``Accepted``."""
         self._last = True
-        if self._http.our_state not in (h11.SEND_RESPONSE, h11.SEND_BODY):
+        if not self._method:
             self._close_when_sent()
 
     def _close_when_sent(self) -> None:
@@ -341,13 +358,10 @@ class Http1Connection(Accepted):
     def _abandon(self) -> None:
         self._discards_input = True
         self._drop_body()
+        if self.on_abandoned is not None:
+            self.on_abandoned()
         for task in self._tasks:
             task.cancel()
-
-
-@lru_cache(maxsize=16)  # Most responses have the same headers, which h11 is slow to validate.
-def _response_head(status: int, fields: tuple[tuple[bytes, bytes], ...]) -> h11.Response:
-    return h11.Response(status_code=status, headers=list(fields), reason=responses.get(status, ""))
 
 
 def _set_options(endpoint: socket.socket, limits: Limits) -> None:

@@ -365,3 +365,25 @@ async def test_some_bodies_are_served_when_too_many_arrive_at_once(broker: Broke
             client.writer.write(data[-1:])
         statuses = [(await response(1, client.reader))[0] for client in clients]
     assert sorted(statuses) == [200, 200, 503]
+
+
+async def test_a_call_may_take_longer_than_the_idle_timeout() -> None:
+    async with serving(timeout_s=0.05) as broker, RawClient(broker.port) as client:
+        broker.willing.clear()
+        client.writer.write(request(1))
+        await until(lambda: bool(broker.calls))
+        await asyncio.sleep(0.15)
+        broker.willing.set()
+        assert (await response(1, client.reader))[0] == 200
+        assert await client.reader.read() == b""
+
+
+async def test_http1_serves_and_cancels_a_call_after_a_time_out(broker: Broker) -> None:
+    broker.willing.clear()
+    async with RawClient(broker.port) as client:
+        client.writer.write(request(1, connect_timeout_ms="20"))
+        assert (await response(1, client.reader))[0] in (503, 504)  # 503 if it waited to begin
+        broker.calls.clear()
+        client.writer.write(request(1))
+        await until(lambda: bool(broker.calls))
+    await until(broker.calls[0].cancelled)
