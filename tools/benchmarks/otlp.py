@@ -8,6 +8,9 @@ Variables:
 
 One sender posts the sample logs over HTTP/1.1, and waits for each response. The topic has one
 replica and the default flush mode. The CPU time includes the broker's worker processes.
+
+A native producer also sends five lines per request to the same topic. It builds the batch itself
+and uses an open stream, so its cost is a lower bound for that of a small export.
 """
 
 import json
@@ -27,6 +30,7 @@ from statistics import median
 from google.protobuf import json_format
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 
+from millstream import Producer
 from millstream_server.cli.local.sample.traffic import sample_lines
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.local_cluster.supervisor import ClusterStartError
@@ -43,8 +47,10 @@ from tools.figures import integer, progress
 
 _RELEASE = "deac5b1e"
 _CONTENT_TYPES = {"Protobuf": "application/x-protobuf", "JSON": "application/json"}
-_SIZES = (512, 5)
+_SMALL = 5
+_SIZES = (512, _SMALL)
 _LINES = 5 * 512
+_RESOURCE = {"service.name": "shop", "host.name": "shop-1"}
 _RATIO_MAX = 0.5
 _KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "bool_value"}
 
@@ -52,7 +58,7 @@ _KINDS = {str: "string_value", int: "int_value", float: "double_value", bool: "b
 def _export(lines: list[bytes], encoding: str) -> bytes:
     request = ExportLogsServiceRequest()
     logs = request.resource_logs.add()
-    for key, name in {"service.name": "shop", "host.name": "shop-1"}.items():
+    for key, name in _RESOURCE.items():
         logs.resource.attributes.add(key=key, value={"string_value": name})
     records = logs.scope_logs.add().log_records
     for line in map(json.loads, lines):
@@ -96,6 +102,19 @@ def _cpu_per_export_s(
         return (_cpu_with_workers_s(pid) - before_s) / count
 
 
+def _cpu_per_produce_s(cluster: LocalCluster, lines: list[bytes], seconds: float) -> float:
+    [pid], count, endless = broker_pids(cluster), 0, cycle(lines)
+    headers = [(key, name.encode()) for key, name in _RESOURCE.items()]
+    with Producer(bootstrap_servers=cluster.bootstrap_servers, linger_ms=1_000) as producer:
+        before_s, end_s = _cpu_with_workers_s(pid), time.monotonic() + seconds
+        while not count or time.monotonic() < end_s:
+            for line in islice(endless, _SMALL):
+                producer.produce("otlp-logs", line, b"shop", headers=headers)
+            producer.flush()
+            count += 1
+        return (_cpu_with_workers_s(pid) - before_s) / count
+
+
 def _compare(stack: ExitStack) -> None:
     folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="millstream-bench-")))
     versions = unpack(os.environ.get("BASELINE") or _RELEASE, folder), CHECKOUT
@@ -111,16 +130,24 @@ def _compare(stack: ExitStack) -> None:
         progress(f"measuring {title}")
         bodies = [_export(lines[at : at + size], encoding) for at in range(0, _LINES, size)]
         runs_us: dict[str, list[float]] = {name: [] for name in clusters}
+        native_us = []
         for cluster in clusters.values():  # This warms the broker up, and starts its worker.
             _cpu_per_export_s(cluster, bodies, encoding, 0.2)
         for round_number in range(integer("REPEAT", 5)):
             for name in reversed(clusters) if round_number % 2 else clusters:
                 cpu_s = _cpu_per_export_s(clusters[name], bodies, encoding, seconds)
                 runs_us[name].append(cpu_s / size * 1e6)
+            if (encoding, size) == ("Protobuf", _SMALL):
+                cpu_s = _cpu_per_produce_s(clusters[CHECKOUT.name], lines, seconds)
+                native_us.append(cpu_s / size * 1e6)
         for name, runs in runs_us.items():
             report.add(f"{title}, CPU per line in {name}, µs", *runs)
         theirs, ours = map(median, runs_us.values())
         report.add(f"{title}, ratio", ours / theirs, at_most=_RATIO_MAX)
+        if native_us:
+            title = f"native Produce of {size} lines"
+            report.add(f"{title}, CPU per line in {CHECKOUT.name}, µs", *native_us)
+            report.add(f"{title}, ratio to the baseline's export", median(native_us) / theirs)
     report.print()
 
 
