@@ -16,12 +16,10 @@ from tools.figures import progress
 
 _TOPIC = "compared"
 _TURNS_PER_RUN = 3
-# A search is "no slower" if it differs by no more than the usual noise.
-_SAME = 1.05
 # Each query, and how many times the baseline's CPU time it may take.
 _RATIOS_MAX = {
-    RARE_LITERAL: _SAME,
-    "deadlock": _SAME,
+    RARE_LITERAL: 1,
+    "deadlock": 1,
     "level>=error": 2,
     "status>=500": 2,
     "status=500": 2,

@@ -15,7 +15,7 @@ from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
 # Each search for needles passes over its data several times, so that data should fit in the cache.
-_GROUP_BYTES = 512 * 1024
+_GROUP_BYTES = 1024 * 1024
 
 
 class BatchSource:
@@ -47,6 +47,7 @@ class BatchSource:
         """Yield the batches that are compressed, or in which needles occur."""
         header, decode = self._frames.header, self._decode
         for group in self._frames.groups(_GROUP_BYTES)[:: -1 if selection.backwards else 1]:
+            self._frames.verify(group)
             for index, positions in self._batches(group, selection):
                 yield index, partial(decode, index, header(index), positions, selection)
 

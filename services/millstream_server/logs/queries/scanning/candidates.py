@@ -142,8 +142,9 @@ class _Layout:
 
     def numbers(self, number: int, count: int | None, *, signed: bool = False) -> Sequence[int]:
         """Return a column of numbers, which is absent or has ``count`` entries."""
-        place = self.place(number)
-        if len(place) % 4 or (count is not None and len(place) not in (0, 4 * count)):
+        if not (place := self._found.get(number)):
+            return ()
+        if len(place) % 4 or (count is not None and len(place) != 4 * count):
             raise _UnusualLayoutError
         column = self.payload[place.start : place.stop]
         return column.cast("i") if signed else column.cast("I")
@@ -167,7 +168,8 @@ class _Strings:
         return set(self._null_indexes)
 
     def covering(self, positions: Sequence[int]) -> set[int]:
-        place = self._place
+        if not (place := self._place):
+            return set()
         return {
             bisect_right(self._ends, position - place.start)
             for position in positions
@@ -189,7 +191,25 @@ class _LocatedColumns:
         self._values = _Strings(records, Records.VALUE_ENDS_FIELD_NUMBER, count)
         self._times = records.numbers(Records.TIMESTAMP_DELTAS_MS_FIELD_NUMBER, count, signed=True)
         self.offsets = records.numbers(Records.OFFSET_DELTAS_FIELD_NUMBER, count)
-        headers = _Layout(payload, records.place(Records.HEADERS_FIELD_NUMBER))
+        place = records.place(Records.HEADERS_FIELD_NUMBER)
+        self._headers = _LocatedHeaders(_Layout(payload, place), count) if place else None
+
+    def covering(self, positions: Sequence[int]) -> set[int]:
+        indexes = self._values.covering(positions) | self._keys.covering(positions)
+        return indexes | self._headers.covering(positions) if self._headers else indexes
+
+    def at(self, index: int) -> Fields:
+        return (
+            self._times[index] if self._times else 0,
+            self.offsets[index] if self.offsets else index,
+            self._keys.at(index),
+            self._values.at(index),
+            self._headers.at(index) if self._headers else (),
+        )
+
+
+class _LocatedHeaders:
+    def __init__(self, headers: _Layout, count: int) -> None:
         self._header_ends = headers.numbers(HeaderColumns.RECORD_ENDS_FIELD_NUMBER, count)
         total = self._header_ends[-1] if self._header_ends else 0
         self._names = _Strings(headers, HeaderColumns.NAME_ENDS_FIELD_NUMBER, total, nullable=False)
@@ -197,19 +217,12 @@ class _LocatedColumns:
 
     def covering(self, positions: Sequence[int]) -> set[int]:
         headers = self._names.covering(positions) | self._contents.covering(positions)
-        with_header = {bisect_right(self._header_ends, header) for header in headers}
-        return self._values.covering(positions) | self._keys.covering(positions) | with_header
+        return {bisect_right(self._header_ends, header) for header in headers}
 
-    def at(self, index: int) -> Fields:
+    def at(self, index: int) -> list[tuple[str, bytes | None]]:
         ends = self._header_ends
         numbers = range(ends[index - 1] if index else 0, ends[index]) if ends else ()
-        return (
-            self._times[index] if self._times else 0,
-            self.offsets[index] if self.offsets else index,
-            self._keys.at(index),
-            self._values.at(index),
-            [self._header(number) for number in numbers],
-        )
+        return [self._header(number) for number in numbers]
 
     def _header(self, number: int) -> tuple[str, bytes | None]:
         name = self._names.at(number) or b""

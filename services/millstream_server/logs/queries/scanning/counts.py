@@ -36,7 +36,7 @@ class Counts:
         bucket_ms = None
         if self._interval_ms:
             bucket_ms = max(-(1 << 63), sort_ms - (sort_ms - self._origin_ms) % self._interval_ms)
-        if line is None:
+        if line is None or not self._fields:
             self._counts[bucket_ms, ()] += 1
         else:
             labels = [labels_of(field, line) for field in self._fields]

@@ -18,10 +18,10 @@ import stringzilla
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII, fold
 from millstream_server.logs.line.formats.text import COLOUR
 from millstream_server.logs.line.layers import BYTES_KEY
+from millstream_server.logs.queries.scanning.excerpts import Excerpts, excerpts_of
 from millstream_server.logs.queries.scanning.raw_bytes import (
     ESCAPE,
     Data,
-    lower,
     occurrences,
     zero_digits,
 )
@@ -47,10 +47,9 @@ _PAIRS_IN_DISGUISES = {
 }
 # Every disguise has one of these bytes. Many logs have them only in the binary parts of batches.
 _TELLTALES = bytes({*b"\\\x1b#[", *(character.encode()[0] for character in FOLDS_TO_ASCII)})
-_EXCERPT_BYTES = 2048
-_MARGIN_BYTES = 64
-# Excerpts save time only while they make up less than one part in this many.
-_EXCERPTED_PARTS = 6
+_NOT_PLAIN = bytes({*_TELLTALES, *range(0x80, 0x100)})
+# A column of numbers may have the byte ESC in many consecutive entries, where it begins no code.
+_IDLE_ESCAPES = re.compile(rb"(?:\x1b[^\[(\\#\x1b]{1,16}+)++")
 
 
 def spellings_of(character: str) -> tuple[bytes, bytes]:
@@ -80,18 +79,15 @@ def _removable_colours(needles: Iterable[bytes]) -> dict[bytes, re.Pattern[bytes
     return {start: re.compile(pattern + unless) for start, pattern in _USUAL_COLOURS.items()}
 
 
-def _excerpts(data: Data) -> bytes | None:
-    """Return the parts of the data around its telltale bytes, or None if there are many."""
-    excerpts: list[Data] = []
-    end = 0
-    while (at := stringzilla.find_first_of(data, _TELLTALES, end)) >= 0:
-        start, end = max(0, at - _MARGIN_BYTES), at + _EXCERPT_BYTES
-        excerpts.append(data[start : end + _MARGIN_BYTES])
-        # Any amount of white space may separate an array from its key.
-        is_blank = start and not bytes(data[at - _MARGIN_BYTES // 2 : at]).strip(b" \t\r\n:")
-        if is_blank or len(excerpts) * _EXCERPT_BYTES * _EXCERPTED_PARTS > len(data):
-            return None
-    return b"\x80".join(excerpts)  # This byte may be a disguise, so it fits every needle.
+def may_have_disguises(data: Data) -> bool:
+    """False if the data has no byte with which a disguise begins."""
+    position: int = stringzilla.find_first_of(data, _TELLTALES)
+    return position >= 0
+
+
+def telltale_excerpts(data: Data) -> Excerpts | None:
+    """Return excerpts that have all disguises of the data, or None if they would be large."""
+    return excerpts_of(data, _TELLTALES)
 
 
 class _Probe(NamedTuple):
@@ -102,13 +98,15 @@ class _Probe(NamedTuple):
     pattern: re.Pattern[bytes]
     #: Takes the groups of a match, of which there are two or more.
     may_hide: Callable[..., bool]
+    #: Bytes in which no match begins, although they begin with ``start``.
+    skipped: re.Pattern[bytes] | None = None
 
     def at(self, data: Data, places: Iterable[int]) -> list[int]:
         match, may_hide = self.pattern.match, self.may_hide
         return [at for at in places if (found := match(data, at)) and may_hide(*found.groups(b""))]
 
     def anywhere(self, data: Data) -> list[int]:
-        if (places := occurrences(data, self.start, _PLACES_MAX)) is not None:
+        if (places := occurrences(data, self.start, _PLACES_MAX, self.skipped)) is not None:
             return places and self.at(data, places)
         hiding = {groups for groups in set(self.pattern.findall(data)) if self.may_hide(*groups)}
         matches = self.pattern.finditer(data) if hiding else ()
@@ -134,8 +132,10 @@ class Disguises:
         }
         key = BYTES_KEY.encode()
         not_text = re.compile(rb'(%b)([\\"#\x1b])(?<!(?=\\{0,8}+" ?: ?\\{0,8}+").)' % key)
-        self._probes = [_Probe(key, not_text, lambda *_: True)] + [
-            _Probe(start, _colour_pattern(start), self._splits) for start in (b"\x1b", b"#033")
+        self._probes = [
+            _Probe(key, not_text, lambda *_: True),
+            _Probe(b"\x1b", _colour_pattern(b"\x1b"), self._splits, _IDLE_ESCAPES),
+            _Probe(b"#033", _colour_pattern(b"#033"), self._splits),
         ]
         # The matches of these probes begin with ``ESCAPE`` in lowered data.
         self._escape_probes = [
@@ -144,10 +144,17 @@ class Disguises:
             *self._folding_probes(),
         ]
 
-    def positions_in(self, data: Data, lowered: bytes) -> list[int]:
-        """Return the positions of the disguises. The digits of ``lowered`` do not matter."""
-        excerpts = _excerpts(data)
-        if excerpts is not None and not self._positions(excerpts, lower(excerpts)):
+    def harmless_excerpts(self, data: Data) -> Excerpts | None:
+        """Return excerpts that have only ASCII between them, if the data has no disguises."""
+        excerpts = excerpts_of(data, _NOT_PLAIN)
+        if excerpts is None or self._positions(excerpts.joined, excerpts.lowered):
+            return None
+        return excerpts
+
+    def positions_in(self, data: Data, lowered: bytes, excerpts: Excerpts | None) -> list[int]:
+        """Return the positions of the disguises. The digits of ``lowered`` do not matter.
+        ``excerpts`` is ``telltale_excerpts(data)``."""
+        if excerpts is not None and not self._positions(excerpts.joined, excerpts.lowered):
             return []
         if excerpts is None and self._has_only_harmless_colours(data):
             return []

@@ -6,6 +6,7 @@ needs, at fixed positions (see ``millstream.record.batch``).
 
 import struct
 from bisect import bisect_left
+from collections.abc import Iterable
 
 import google_crc32c
 
@@ -14,10 +15,13 @@ from millstream.record.batch import BROKER_BYTES, CODEC_MASK, verify_header_crc
 from millstream.record.wire import decode_varint
 
 _CRC_AND_ATTRIBUTES = struct.Struct("<38xIxI")
+# A larger batch is verified just before its first use, so that it is loaded into the cache once.
+_VERIFIED_AT_ONCE_BYTES = 16 * 1024
 
 
 class Frames:
-    """Framed batches. Their indexes count from the start of the data."""
+    """Framed batches. Their indexes count from the start of the data. Call ``verify`` or
+    ``header`` before reading a batch."""
 
     def __init__(self, data: bytes) -> None:
         """Raises CorruptBatchError unless the data consists of complete batches."""
@@ -28,6 +32,7 @@ class Frames:
         self.ends: list[int] = []
         #: The indexes of the compressed batches.
         self.compressed: list[int] = []
+        self._unverified_crcs: dict[int, int] = {}
         try:
             self._walk()
         except (IndexError, ValueError, struct.error) as error:
@@ -44,15 +49,28 @@ class Frames:
                 length, start = decode_varint(data, end + 1, size)
             end = start + length
             crc, attributes = _CRC_AND_ATTRIBUTES.unpack_from(data, start)
-            if end > size or checksum(data[start + BROKER_BYTES : end]) != crc:
+            if length > _VERIFIED_AT_ONCE_BYTES and end <= size:
+                self._unverified_crcs[len(ends)] = crc
+            elif end > size or checksum(data[start + BROKER_BYTES : end]) != crc:
                 raise ValueError("crc does not match")
             if attributes & CODEC_MASK:
                 self.compressed.append(len(ends))
             starts.append(start)
             ends.append(end)
 
+    def verify(self, indexes: Iterable[int]) -> None:
+        """Raise CorruptBatchError unless these batches have the right checksums."""
+        crcs = self._unverified_crcs
+        for index in filter(crcs.__contains__, indexes) if crcs else ():
+            covered = self.data[self.starts[index] + BROKER_BYTES : self.ends[index]]
+            if google_crc32c.value(covered) != crcs[index]:
+                raise CorruptBatchError(f"batch {index} of the chunk: crc does not match")
+            del crcs[index]
+
     def header(self, index: int) -> BatchHeader:
-        """Return the header of a batch. Raises CorruptBatchError."""
+        """Verify a batch, and return its header. Raises CorruptBatchError."""
+        if index in self._unverified_crcs:
+            self.verify([index])
         start = self.starts[index]
         header = parse_header(self.data, start, self.ends[index])
         verify_header_crc(self.data[start : start + BROKER_BYTES], header)

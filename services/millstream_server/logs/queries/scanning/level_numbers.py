@@ -11,7 +11,8 @@ from collections.abc import Collection
 
 import stringzilla
 
-from millstream_server.logs.queries.scanning.raw_bytes import Data
+from millstream_server.logs.queries.scanning.excerpts import Excerpts
+from millstream_server.logs.queries.scanning.raw_bytes import Data, zero_digits
 
 _SPELLINGS_MAX = 12
 # Neither a digit, nor the start of an escape or of a colour code.
@@ -34,9 +35,12 @@ class LevelNumberNeedles:
         # Whether each spelling has one of the numbers. The most frequent spelling comes first.
         self._known: dict[bytes, bool] = {}
 
-    def needles_in(self, data: Data) -> list[bytes]:
-        """Return case-sensitive needles for the places where the key may have such a number."""
+    def needles_in(self, data: Data, zeroed: bytes, excerpts: Excerpts | None) -> list[bytes]:
+        """Return case-sensitive needles for the places where the key may have such a number.
+        ``zeroed`` is ``zero_digits(data)``, and the excerpts have all of its disguises."""
         needles, unexplained = [], stringzilla.count(data, self._key, allowoverlap=True)
+        if unexplained and excerpts and self._has_only_names(data, zeroed, excerpts, unexplained):
+            return []
         for spelling, is_wanted in self._known.items():
             if not unexplained:
                 break
@@ -45,6 +49,22 @@ class LevelNumberNeedles:
             if count and is_wanted:
                 needles.append(spelling)
         return self._learn(data) if unexplained else needles
+
+    def _has_only_names(self, data: Data, zeroed: bytes, excerpts: Excerpts, count: int) -> bool:
+        """True if each of the key's ``count`` values is a string that begins with neither a digit
+        nor a disguise. This takes two passes, instead of one for each level's name."""
+        starts = {spelling[:-1] for spelling in self._known}
+        if len(self._known) <= 2 or len(starts) > 1 or not (start := starts.pop()).endswith(b'"'):
+            return False
+        return (
+            all(number.isdigit() for number in self._numbers)
+            and stringzilla.count(data, start) == count
+            and not stringzilla.contains(zeroed, zero_digits(start + b"0"))
+            and not any(
+                stringzilla.contains(excerpts.joined, start + byte)
+                for byte in (b"\\", b"#", b"\x1b")
+            )
+        )
 
     def _learn(self, data: Data) -> list[bytes]:
         needles, known = [], {}

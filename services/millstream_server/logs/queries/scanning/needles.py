@@ -12,9 +12,17 @@ from itertools import islice
 
 from millstream_server.logs.line.folding import characters_folding_to, fold
 from millstream_server.logs.queries.language.requirements import Clue, LevelNumbers, Mark, Required
-from millstream_server.logs.queries.scanning.disguises import Disguises, spellings_of
+from millstream_server.logs.queries.scanning.absent_texts import AbsentTexts
+from millstream_server.logs.queries.scanning.disguises import (
+    Disguises,
+    may_have_disguises,
+    spellings_of,
+    telltale_excerpts,
+)
+from millstream_server.logs.queries.scanning.excerpts import MARGIN_BYTES
 from millstream_server.logs.queries.scanning.level_numbers import LevelNumberNeedles
 from millstream_server.logs.queries.scanning.raw_bytes import Data, lower, occurrences, zero_digits
+from millstream_server.storage.batches.kafka_records import Fields
 
 # Printable ASCII, except for the characters that have a short escape.
 _PLAIN = re.compile(r"[ !#-.0-\[\]-~]+")
@@ -23,10 +31,15 @@ _NOT_ASCII = re.compile(r"[^\x00-\x7f\ufffd\ud800-\udfff]")
 # Finding the rarest set costs a pass over the data for each needle, so it is not done every time.
 _SETS_MAX = 4
 _CALLS_PER_CHOICE = 16
+# Data that is not mostly plain text is usually followed by more, so this many calls do not check.
+_CALLS_WITHOUT_EXCERPTS = 3
 # If needles are closer together than this, decoding all records is cheaper than locating them.
 _DENSE_BYTES = 100
 # If marks are closer together than this, their pattern is cheaper than parsing their records.
 _DENSE_MARK_BYTES = 16_000
+# Marks are often in records that are candidates anyway, as "exception" is in errors. Each such
+# candidate allows another mark, up to this multiple of the usual number.
+_SHARED_MARKS_FACTOR = 3
 
 
 class Prefilter:
@@ -58,6 +71,20 @@ class Prefilter:
                     break
         return rarest
 
+    def excludes(self, candidate: Fields) -> bool:
+        """True if a record cannot match because it lacks the needles of a set other than the
+        rarest one. This is much faster than parsing it."""
+        if len(self._sets) < 2:
+            return False
+        _, _, key, value, headers = candidate
+        data = (value or b"") + (key or b"")
+        if headers:
+            data += b"".join([name.encode() + (content or b"") for name, content in headers])
+        for needle_set in self._sets[1:]:
+            if not needle_set.may_be_spelled_in(data):
+                return not may_have_disguises(data)
+        return False
+
 
 class _NeedleSet:
     def __init__(self, clues: Sequence[Clue]) -> None:
@@ -73,39 +100,81 @@ class _NeedleSet:
         for clue in clues:
             if isinstance(clue, LevelNumbers):
                 numbers.setdefault(clue.key.encode(), set()).update(clue.numbers)
-        self._level_numbers = [LevelNumberNeedles(*item) for item in numbers.items()]
+        self._level_numbers = {key: LevelNumberNeedles(key, numbers[key]) for key in numbers}
         self._texts = [*self._needles, *(mark for mark, _ in self._marks), *numbers]
         # Marks need data with zeros for digits, which also serves needles that have no digits.
         has_digits = any(re.search(rb"\d", needle) for needle in self._needles)
         self._lower = lower if has_digits else zero_digits
+        self._suits_excerpts = not (self._marks or numbers) and all(
+            len(needle) <= MARGIN_BYTES for needle in self._needles
+        )
+        self._calls_without_excerpts = 0
+        self._lower_record = zero_digits if self._marks else lower
+        # The keys of levels come first, because most lines have one.
+        self._record_texts = list(map(self._lower_record, dict.fromkeys([*numbers, *self._texts])))
 
     @cached_property
     def _disguises(self) -> Disguises:
         return Disguises(self._texts)
 
+    @cached_property
+    def _absent_texts(self) -> AbsentTexts:
+        return AbsentTexts(self._texts)
+
+    def may_be_spelled_in(self, record: bytes) -> bool:
+        """False if only a disguise could give a record one of the clues."""
+        lowered = self._lower_record(record)
+        for text in self._record_texts:  # noqa: SIM110 (a generator takes longer than the search)
+            if lowered.find(text) >= 0:
+                return True
+        return False
+
     def positions_in(self, data: Data, count_max: int) -> list[int] | None:
         """Return the positions in any order, or None if there are more than ``count_max``."""
+        if self._calls_without_excerpts:
+            self._calls_without_excerpts -= 1
+        elif self._suits_excerpts:
+            if excerpts := self._disguises.harmless_excerpts(data):
+                return excerpts.occurrences_in_data(self._needles, count_max)
+            self._calls_without_excerpts = _CALLS_WITHOUT_EXCERPTS
+        return self._positions_in_lowered(data, count_max)
+
+    def _positions_in_lowered(self, data: Data, count_max: int) -> list[int] | None:
         lowered = self._lower(data)
-        searches: list[tuple[Data, bytes]] = [(lowered, needle) for needle in self._needles]
-        for numbers in self._level_numbers:
-            searches += [(data, needle) for needle in numbers.needles_in(data)]
+        needs_zeroed = self._marks or self._level_numbers
+        zeroed = zero_digits(data) if needs_zeroed and self._lower is lower else lowered
+        excerpts = telltale_excerpts(data)
+        absent = self._absent_texts.absent_from(data, zeroed) if self._marks else set()
+        searches: list[tuple[Data, bytes]] = [
+            (lowered, needle) for needle in self._needles if needle not in absent
+        ]
+        for key, numbers in self._level_numbers.items():
+            if key not in absent:
+                searches += [
+                    (data, needle) for needle in numbers.needles_in(data, zeroed, excerpts)
+                ]
         positions: list[int] = []
         for searched, needle in searches:
             if (found := occurrences(searched, needle, count_max - len(positions))) is None:
                 return None
             positions += found
         if self._marks:
-            zeroed = zero_digits(data) if self._lower is lower else lowered
-            if (found := self._marked(data, zeroed, count_max)) is None:
+            sparse_max = len(data) // _DENSE_MARK_BYTES
+            sparse_max += min(len(positions), _SHARED_MARKS_FACTOR * sparse_max)
+            if (found := self._marked(data, zeroed, absent, sparse_max, count_max)) is None:
                 return None
             positions += found
-        positions += self._disguises.positions_in(data, lowered)
+        positions += self._disguises.positions_in(data, lowered, excerpts)
         return positions if len(positions) <= count_max else None
 
-    def _marked(self, data: Data, zeroed: bytes, count_max: int) -> list[int] | None:
+    def _marked(
+        self, data: Data, zeroed: bytes, absent: set[bytes], sparse_max: int, count_max: int
+    ) -> list[int] | None:
         positions, patterns = [], set()
         for mark, pattern in self._marks:
-            marks_max = len(data) // _DENSE_MARK_BYTES if pattern else count_max
+            if mark in absent:
+                continue
+            marks_max = sparse_max if pattern else count_max
             if (found := occurrences(zeroed, mark, marks_max)) is not None:
                 positions += found
             elif pattern:
@@ -121,7 +190,7 @@ class _NeedleSet:
             while len(positions) <= count_max and (match := pattern.search(lowered, start)):
                 positions.append(match.start())
                 start = match.start() + 1
-        return positions + _any_disguises().positions_in(data, lowered)
+        return positions + _any_disguises().positions_in(data, lowered, telltale_excerpts(data))
 
 
 @cache

@@ -4,6 +4,8 @@ StringZilla's vectorized functions are six to nine times faster than those of ``
 least ten times faster than a regular expression.
 """
 
+import re
+
 import stringzilla
 
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII
@@ -34,10 +36,16 @@ def zero_digits(data: Data) -> bytes:
     return zeroed
 
 
-def occurrences(data: Data, needle: bytes, count_max: int) -> list[int] | None:
-    """Return the positions of a needle, or None if there are more than ``count_max``."""
+def occurrences(
+    data: Data, needle: bytes, count_max: int, skipped: re.Pattern[bytes] | None = None
+) -> list[int] | None:
+    """Return the positions of a needle, or None if there are more than ``count_max``. Where
+    ``skipped`` matches at a position, the search continues after the match."""
     positions, position = [], -1
     while (position := stringzilla.find(data, needle, position + 1)) >= 0:
+        if skipped and (found := skipped.match(data, position)):
+            position = found.end() - 1
+            continue
         positions.append(position)
         if len(positions) > count_max:
             return None

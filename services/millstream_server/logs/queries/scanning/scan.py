@@ -140,6 +140,7 @@ class _Scan:
         offsets, topic, backwards = self._offsets, self._topic, self._backwards
         base_offset, base_ms, newest_ms, by_append, leader_epoch, record_count, candidates = block
         needs_lines = query is not None or results.needs_lines
+        excludes = self._prefilter.excludes
         examined_min = record_count // _LATE_SCANS_PER_BLOCK
         for examined, fields in enumerate(candidates):
             offset = base_offset + fields[1]
@@ -147,7 +148,7 @@ class _Scan:
             sort_ms = time_ms if time_ms < newest_ms else newest_ms
             if offset not in offsets or not self._since_ms <= sort_ms < self._until_ms:
                 continue
-            line = Line(topic, *fields[2:]) if needs_lines else None
+            line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
             if line is not None and line.is_too_deep:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
                 self._response.message = (

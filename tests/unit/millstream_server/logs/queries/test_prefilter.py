@@ -1,6 +1,7 @@
 """The prefilter hides no line that a query matches, and spares most others from being parsed."""
 
 import json
+import re
 from functools import lru_cache
 from itertools import product
 from random import Random
@@ -11,7 +12,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.scanning import disguises, needles
+from millstream_server.logs.queries.scanning import absent_texts, disguises, excerpts, needles
 from millstream_server.logs.queries.scanning.batch_source import BatchSource
 from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.logs.queries.scanning.scan import scan
@@ -41,21 +42,32 @@ def compiled(text):
     return query, [Prefilter([clues]) for clues in query.required()]
 
 
+@lru_cache(maxsize=1024)
+def whole(text):
+    """The first set is repeated, because ``excludes`` does not check it."""
+    required = compiled(text)[0].required()
+    return Prefilter([*required[:1], *required])
+
+
 @every_format
 def test_every_set_of_needles_finds_a_line_that_matches(row, monkeypatch):
+    monkeypatch.setattr(needles, "_CALLS_WITHOUT_EXCERPTS", 0)
     random, hits = Random(row.name), 0
     for value in values_of(random, row):
         # Rare and frequent disguises and marks are found in different ways.
         monkeypatch.setattr(disguises, "_PLACES_MAX", random.choice((0, 999)))
         monkeypatch.setattr(needles, "_DENSE_MARK_BYTES", random.choice((1, 9999)))
-        monkeypatch.setattr(disguises, "_EXCERPT_BYTES", random.choice((1, 50)))
-        monkeypatch.setattr(disguises, "_EXCERPTED_PARTS", random.choice((0, 999)))
+        monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", random.choice((1, 50)))
+        monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", random.choice((0, 999)))
+        monkeypatch.setattr(absent_texts, "_BYTES_PER_WINDOW", random.choice((1, 50, 9999)))
+        monkeypatch.setattr(absent_texts, "_WINDOW_BYTES", random.randint(1, 40))
         line = Line("t", None, value, ())
         for text in queries_about(random, line):
             query, prefilters = compiled(text)
             if query.matches(line):
                 hits += 1
                 assert all(each.positions_in(value) != [] for each in prefilters), (text, value)
+                assert not whole(text).excludes((0, 0, None, value, ())), (text, value)
     assert hits > 300
 
 
@@ -113,3 +125,68 @@ def test_a_cut_off_colour_code_does_not_hide_the_next_record(escape, cut_off, te
     query, [prefilter] = compiled(f'"{word}"')
     assert query.matches(Line("t", None, text.encode(), ()))
     assert any(at >= len(before) for at in prefilter.positions_in(before + text.encode()))
+
+
+@pytest.mark.parametrize("word", ["Q", "DeadLock", "Я", "Q" + "x" * 63, "Q" + "x" * 99])
+def test_a_word_is_located_at_any_distance_from_binary_data(word, monkeypatch):
+    monkeypatch.setattr(excerpts, "_EXCERPT_BYTES", 100)
+    monkeypatch.setattr(excerpts, "_EXCERPTED_PARTS", 0)
+    monkeypatch.setattr(needles, "_DENSE_BYTES", 1)
+    random, needle = Random(word), word.encode()
+    # The folded forms of the last two have other lengths.
+    parts = (needle, b"\xff", b"\xe2", b"\x1b\0", b"\\n", "\u023a".encode(), "\u2126".encode())
+    for _ in range(500):
+        data = b"".join(
+            part + b"." * random.choice((0, random.randrange(250)))
+            for part in random.choices(parts, k=12)
+        )
+        expected = {found.start() for found in re.finditer(needle, data)}
+        assert set(compiled(word)[1][0].positions_in(data)) == expected, data
+
+
+@pytest.mark.parametrize("gap", range(20))
+def test_a_colour_code_is_found_after_numbers_that_contain_its_first_byte(gap):
+    data = b"\x1b\0\0\0" * 9 + b"\x1b" + b"." * gap + b"d\x1b[0meadlock"
+    assert compiled("deadlock")[1][0].positions_in(data) == [data.rindex(b"\x1b")]
+
+
+@pytest.mark.parametrize(
+    ("query", "key", "value", "headers", "is_excluded"),
+    [
+        ("status=500", None, b'{"span_id":"a500f"}', (), True),
+        ("status=500", None, b'{"st\\u0061tus":500}', (), False),
+        ("status=500", None, None, [("empty", None), ("status", b"500")], False),
+        ("paid service=shop", None, b"paid", [("service", b"Shop")], False),
+        ("paid service=shop", None, b"paid", [("service", b"mail")], True),
+        ("paid key=kim", b"kim", b"paid", (), False),
+    ],
+)
+def test_a_candidate_needs_the_other_needles_too(query, key, value, headers, is_excluded):
+    prefilter = Prefilter(parse_query(query).required())
+    assert prefilter.excludes((0, 0, key, value, headers)) == is_excluded
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"level":50}',
+        '{"level":"50"}',
+        '{"level" : "50"}',
+        '{"level":"\\u00350"}',
+        '{"level":"\\u001b[1m50"}',
+        '{"level":"\x1b[1m50"}',
+        '{"level":"#033[1m50"}',
+        '{"severity_number":17}',
+        '{"PRIORITY":"3","MESSAGE":"no stock"}',
+        "<11>Jan 31 12:00:00 web shop: no stock",
+        "E0131 12:00:00.123456       7 cart.go:42] no stock",
+    ],
+)
+def test_one_coded_level_is_found_among_many_named_levels(text):
+    usual = b'{"level":"INFO"}{"level":"DEBUG"}{"level":"WARN"}' * 3000
+    query = parse_query("level>=error")
+    prefilter = Prefilter(query.required())
+    assert query.matches(Line("t", None, text.encode(), ()))
+    assert prefilter.positions_in(usual) == prefilter.positions_in(usual) == []
+    positions = prefilter.positions_in(usual + text.encode() + usual)
+    assert any(0 <= at - len(usual) < len(text) for at in positions)

@@ -175,6 +175,17 @@ def test_corruption_is_detected_even_where_it_hides_no_hit(position):
         scan(BatchSource(framed(bytes(batch))), request, is_late=bool)
 
 
+@pytest.mark.parametrize("newest_first", [False, True])
+@pytest.mark.parametrize("corrupt", range(3))
+def test_corruption_that_hides_a_hit_in_a_large_batch_is_detected(corrupt, newest_first):
+    value = b"deadlock" + b"." * 100_000
+    batches = [stored_batch([(offset, NOW_MS, None, value, [])]) for offset in range(3)]
+    batches[corrupt] = batches[corrupt].replace(b"deadlock", b"deadlick")
+    request = pb.SearchSpanRequest(end_offset=3, query="deadlock", newest_first=newest_first, **ALL)
+    with pytest.raises(CorruptBatchError):
+        scan(BatchSource(framed(*batches)), request, is_late=bool)
+
+
 def test_a_batch_that_cannot_be_decoded_is_reported_and_the_others_are_searched():
     log = StoredLog(Random(1), batches=2)
     like = parse_header(log.batches[0])
