@@ -83,7 +83,7 @@ def wrap(records: memoryview | bytes) -> list[bytes]:
                 f"the batch header gives an invalid size of {end} bytes, with {len(rest)} bytes "
                 "available",
             )
-        covered = rest[CHECKED_FROM:end].tobytes()  # google_crc32c does not accept a memoryview
+        covered = rest[CHECKED_FROM:end].tobytes()
         if google_crc32c.value(covered) != crc:
             raise ServiceError(Reason.CORRUPT_BATCH, "crc does not match")
         batches.append(_wrapped(rest[:CHECKED_FROM].tobytes(), covered))

@@ -62,7 +62,7 @@ class Frames:
         """Raise CorruptBatchError unless these batches have the right checksums."""
         crcs = self._unverified_crcs
         for index in filter(crcs.__contains__, indexes) if crcs else ():
-            covered = self.data[self.starts[index] + BROKER_BYTES : self.ends[index]]
+            covered = self.view[self.starts[index] + BROKER_BYTES : self.ends[index]]
             if google_crc32c.value(covered) != crcs[index]:
                 raise CorruptBatchError(f"batch {index} of the chunk: crc does not match")
             del crcs[index]
