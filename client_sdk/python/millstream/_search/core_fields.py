@@ -19,7 +19,7 @@ class CoreFields(NamedTuple):
     time: datetime | None
     # A known level has its usual name in upper case, such as WARNING for `warn`.
     level: str | None
-    # The whole text if the line is not a JSON object.
+    # The whole text if the line has no known format.
     message: str | None
     logger: str | None
     service: str | None
