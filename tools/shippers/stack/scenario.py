@@ -29,8 +29,8 @@ _REQUESTS = {"/?error=500": 20, "/missing": 5, "/busy": 7, "/checkout?cart=7": 1
 _EXPECTED = [
     ("status>=500", "path", {"/busy": 7, "/checkout": 12}),
     ("status=*", "status", {"200": 20, "404": 5, "503": 7, "502": 12}),
-    # A failed checkout is in both logs of nginx. Redis has no level above a warning.
-    ("level>=error", "service", {"nginx": 7 + 2 * 12, "postgresql": 2}),
+    # A failed checkout is in both logs of nginx.
+    ("level>=error", "service", {"nginx": 7 + 2 * 12, "postgresql": 2, "redis": 1}),
     ('level=error "does not exist" "WHERE paid"', "service", {"postgresql": 1}),
     ("level>=warning RDB", "service", {"redis": 1}),
 ]
