@@ -12,8 +12,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   quorum's membership to the Raft log and its snapshots.
 - Version 5 (release 0.3.0) adds transactions: the topic ``__transaction_state``, markers in logs,
   and pending offsets in ``__consumer_offsets``.
-- Version 6 (release 0.4.0) adds the default retention that the cluster remembers, and search
-  cursors that order the lines of one millisecond by their own times.
+- Version 6 (release 0.4.0) adds the default retention that the cluster remembers, search
+  cursors that order the lines of one millisecond by their own times, and sealed segments.
 """
 
 from collections.abc import Mapping
@@ -34,6 +34,8 @@ TRANSACTIONS_VERSION = 5
 RETENTION_VERSION = 6
 #: The version from which searches sort by times that are finer than a millisecond.
 FINE_ORDER_VERSION = 6
+#: The version from which brokers seal segments, which older releases cannot read.
+SEALING_VERSION = 6
 #: The highest version that this software supports.
 LATEST_VERSION = 6
 

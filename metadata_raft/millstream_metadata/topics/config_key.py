@@ -41,8 +41,8 @@ class ConfigKey(Struct, frozen=True):
             return self._parse_words(text)
         if self.is_part:
             return self._parse_part(text)
-        if self.is_flag and text.strip().lower() not in ("true", "false"):
-            raise self._refusal(text, "is neither true nor false")
+        if self.is_flag:
+            return self._parse_flag(text)
         if self.minimum is None:
             return text
         try:
@@ -61,6 +61,12 @@ class ConfigKey(Struct, frozen=True):
             value = round(float(match[1]) * _UNITS_MS[match[2][0].casefold()])
             return f": the unit is milliseconds, so write {value} for {match[0]}"
         return f": the unit is milliseconds, and one day is {_UNITS_MS['d']}"
+
+    def _parse_flag(self, text: str) -> str:
+        flag = text.strip().lower()
+        if flag not in ("true", "false"):
+            raise self._refusal(text, "is neither true nor false")
+        return flag
 
     def _parse_words(self, text: str) -> str:
         if self.several and not text.strip():

@@ -32,6 +32,7 @@ _RECORD_BYTES_MAX = 15 * 1024 * 1024
 # Brokers check once a second which logs are due for a background sync.
 _BACKGROUND_FLUSH_MS_MIN = 1000
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
+SEAL_ENABLE = "seal.enable"
 
 
 def _number(name: str, default: int, minimum: int, maximum: int, documentation: str) -> ConfigKey:
@@ -165,7 +166,7 @@ _KEYS = (
         -1,
         -1,
         INT64_MAX,
-        "Size of a partition above which its oldest segments are deleted; -1: no limit.",
+        "Size of a partition on disk above which its oldest segments are deleted; -1: no limit.",
     ),
     _number(
         "retention.ms",
@@ -173,6 +174,14 @@ _KEYS = (
         -1,
         INT64_MAX,
         "How long a segment is kept after its last append; -1: no limit.",
+    ),
+    ConfigKey(
+        SEAL_ENABLE,
+        "false",
+        "Whether brokers rewrite committed records as compressed, indexed Parquet files. If unset, "
+        "it is true for log topics (log.topics). Compacted topics cannot be sealed. Segments that "
+        "are already sealed stay so.",
+        is_flag=True,
     ),
     _number(
         "segment.bytes",
@@ -266,7 +275,17 @@ def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
             Reason.INVALID_CONFIG,
             f"min.compaction.lag.ms={lag_ms_min} exceeds max.compaction.lag.ms={lag_ms_max}",
         )
+    if configs.get(SEAL_ENABLE) == "true" and _is_compacted(configs):
+        raise ServiceError(
+            Reason.INVALID_CONFIG,
+            f"{SEAL_ENABLE}=true conflicts with cleanup.policy=compact, because compacted topics "
+            f"cannot be sealed: unset {SEAL_ENABLE}, or use cleanup.policy=delete",
+        )
     return to_stored(configs)
+
+
+def _is_compacted(configs: Mapping[str, str]) -> bool:
+    return "compact" in configs.get("cleanup.policy", "").split(",")
 
 
 class TimestampBounds(NamedTuple):
@@ -313,6 +332,7 @@ class TopicSettings(Struct, frozen=True):
     original_log_append_time: bool
     retention_bytes: int
     retention_ms: int
+    sealing: bool
     segment_bytes: int
     segment_ms: int
 
@@ -326,7 +346,11 @@ class TopicSettings(Struct, frozen=True):
 
 
 def effective(
-    configs: Mapping[str, str], defaults: Mapping[str, str], *, replication_factor: int = 1
+    configs: Mapping[str, str],
+    defaults: Mapping[str, str],
+    *,
+    replication_factor: int = 1,
+    is_log_topic: bool = False,
 ) -> dict[str, str]:
     """The effective values for a topic's stored ``configs``: those of the topic, of the cluster,
     or built in. Settings without effect are included only if they are set. The topic's own
@@ -339,6 +363,11 @@ def effective(
     }
     if MIN_INSYNC_REPLICAS not in configs:
         values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas({}, defaults, replication_factor))
+    # The internal topics are compacted, so this also excludes them.
+    if _is_compacted(values):
+        values[SEAL_ENABLE] = "false"
+    elif is_log_topic and SEAL_ENABLE not in chosen:
+        values[SEAL_ENABLE] = "true"
     return values
 
 
@@ -366,17 +395,19 @@ def check_record_size(size: int, record_bytes_max: int) -> None:
         )
 
 
-def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSettings:
+def settings(
+    configs: Mapping[str, str], defaults: Mapping[str, str], *, is_log_topic: bool = False
+) -> TopicSettings:
     """The effective configuration of a topic with ``configs`` in a cluster with ``defaults``.
     Raises ServiceError INVALID_CONFIG if these were not validated before."""
-    return _settings(tuple(configs.items()), tuple(defaults.items()))
+    return _settings(tuple(configs.items()), tuple(defaults.items()), is_log_topic)
 
 
 # A broker needs the settings for every partition that it opens, and for every OTLP export.
 @lru_cache(maxsize=256)
-def _settings(own: _Items, defaults: _Items) -> TopicSettings:
+def _settings(own: _Items, defaults: _Items, is_log_topic: bool) -> TopicSettings:
     configs = dict(own)
-    texts = effective(configs, dict(defaults))
+    texts = effective(configs, dict(defaults), is_log_topic=is_log_topic)
     values = {name: config_key(name).parse(text) for name, text in texts.items()}
     policy = str(values["cleanup.policy"]).split(",")
     flush_messages, flush_ms = int(values["flush.messages"]), int(values["flush.ms"])
@@ -401,6 +432,7 @@ def _settings(own: _Items, defaults: _Items) -> TopicSettings:
         original_log_append_time=original_type == "LogAppendTime",
         retention_bytes=int(values["retention.bytes"]),
         retention_ms=int(values["retention.ms"]),
+        sealing=values[SEAL_ENABLE] == "true",
         segment_bytes=int(values["segment.bytes"]),
         segment_ms=int(values["segment.ms"]),
     )

@@ -420,6 +420,34 @@ class NodeConfig(BaseModel):
         "with more keys takes several passes, and each pass reads the whole partition.",
         ge=1024 * 1024,
     )
+    log_seal_bytes: int = _key(
+        "log.seal.bytes",
+        _BROKER_DEFAULTS.seal_bytes,
+        "Size at which the newest records of a partition with seal.enable are sealed.",
+        ge=1024,
+    )
+    log_seal_ms: int = _key(
+        "log.seal.ms",
+        _BROKER_DEFAULTS.seal_ms,
+        "Time after which records are sealed, even if they have not reached log.seal.bytes.",
+        ge=100,
+    )
+    log_seal_file_bytes: int = _key(
+        "log.seal.file.bytes",
+        _BROKER_DEFAULTS.seal_file_bytes,
+        "Size of records, before sealing, up to which small sealed segments are merged. A topic's "
+        "segment.bytes and segment.ms also limit merges.",
+        ge=1024,
+        le=1024**3,
+    )
+    log_seal_niceness: int = _key(
+        "log.seal.niceness",
+        _BROKER_DEFAULTS.seal_niceness,
+        "How much lower the sealing process's priority is than the broker's, as for `nice`. Reduce "
+        "it if sealing falls behind because the processors are never idle.",
+        ge=0,
+        le=19,
+    )
     message_max_bytes: int = _key(
         "message.max.bytes",
         1024 * 1024,

@@ -8,7 +8,11 @@ from typing import Any
 import annotated_types
 
 from millstream._client.config import CLIENTS, ClientConfig, dotted
-from millstream_metadata.topics.topic_config import MIN_INSYNC_REPLICAS, TOPIC_CONFIG_KEYS
+from millstream_metadata.topics.topic_config import (
+    MIN_INSYNC_REPLICAS,
+    SEAL_ENABLE,
+    TOPIC_CONFIG_KEYS,
+)
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.listener_syntax import OVERRIDABLE
 from tools.generators.reference.markdown import NOTE, readable, table
@@ -62,6 +66,8 @@ def topic_settings() -> Iterator[tuple[str, str, str, str]]:
         shown = "no limit" if value == 2**63 - 1 else default(setting.name, value)
         if setting.name == MIN_INSYNC_REPLICAS:
             shown = "2 with three or more replicas, otherwise 1"
+        elif setting.name == SEAL_ENABLE:
+            shown = "`true` for log topics, otherwise `false`"
         words = ("true", "false") if setting.is_flag else setting.words
         limits = (
             "from 0 to 1"

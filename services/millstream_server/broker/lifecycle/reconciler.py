@@ -315,8 +315,10 @@ class Reconciler:
         return await self._open(topic, state)
 
     def _settings(self, topic: TopicState) -> TopicSettings:
-        defaults = {**self._context.config.topic_defaults, **self._default_retention}
-        return settings(topic.configs, defaults)
+        config = self._context.config
+        defaults = {**config.topic_defaults, **self._default_retention}
+        is_log_topic = not topic.internal and config.log_topics.includes(topic.name)
+        return settings(topic.configs, defaults, is_log_topic=is_log_topic)
 
     def _log_config(self, topic: TopicState, state: PartitionState) -> LogConfig:
         return log_config(self._context.config.log_defaults, self._settings(topic), topic, state)

@@ -115,6 +115,13 @@ class BrokerConfig(Struct, frozen=True):
     # about 200 bytes each. A log with more keys takes several rounds.
     compaction_interval_ms: int = 15_000
     compaction_keys_max: int = 500_000
+    # The size and the age at which the unsealed tail of a log is sealed. Searches scan all of it.
+    seal_bytes: int = 8 * _MIB
+    seal_ms: int = 300_000
+    # The bytes of records up to which sealed segments are merged.
+    seal_file_bytes: int = 256 * _MIB
+    # How much lower the priority of the sealing process is than the broker's.
+    seal_niceness: int = 19
     # How long the files of a deleted topic are kept before they are removed.
     delete_delay_ms: int = 60_000
     # Appends are rejected when the free space is below the reserve, which is capped at a twentieth
@@ -131,6 +138,8 @@ class BrokerConfig(Struct, frozen=True):
     def validate(self) -> None:
         """Check the settings against one another. Raises ValueError."""
         for name in self.__struct_fields__:
+            if name == "seal_niceness":
+                continue
             value = getattr(self, name)
             if isinstance(value, int) and not isinstance(value, bool) and value <= 0:
                 raise ValueError(f"{name} must be positive, not {value}")

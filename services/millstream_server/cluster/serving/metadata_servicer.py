@@ -159,7 +159,12 @@ class MetadataServicer:
         response = public.DescribeConfigsResponse(version=image.version)
         defaults = self._config.topic_configs | self._plane.retention.topic_configs
         factor = len(topic.partitions[0].counted)
-        values = topic_config.effective(topic.configs, defaults, replication_factor=factor)
+        values = topic_config.effective(
+            topic.configs,
+            defaults,
+            replication_factor=factor,
+            is_log_topic=self._config.log_topics.includes(topic.name),
+        )
         chosen = as_set(topic.configs)
         for key, value in values.items():
             source = public.CONFIG_SOURCE_DEFAULT

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from enum import IntEnum
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -56,12 +57,15 @@ _DEFAULTS_OF = {
 
 
 def topic_entries(
-    configs: Mapping[str, str], defaults: Mapping[str, str], factor: int
+    configs: Mapping[str, str], defaults: Mapping[str, str], factor: int, *, is_log_topic: bool
 ) -> list[Entry]:
     """Return all settings of a topic with these ``configs`` and this replication factor, by
     name."""
+    effective = partial(
+        topic_config.effective, replication_factor=factor, is_log_topic=is_log_topic
+    )
     built_in, of_cluster, of_topic = (
-        _INERT_DEFAULTS | topic_config.effective(own, shared, replication_factor=factor)
+        _INERT_DEFAULTS | effective(own, shared)
         for own, shared in (({}, {}), ({}, defaults), (configs, defaults))
     )
     entries, chosen = [], as_set(configs)

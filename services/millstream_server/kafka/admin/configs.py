@@ -87,7 +87,8 @@ class Configs:
             topic = topic_by_name(image, name)
             factor = len(topic.partitions[0].counted)
             defaults = self._config.topic_configs | self._retention.topic_configs
-            return topic_entries(topic.configs, defaults, factor)
+            is_log_topic = self._config.log_topics.includes(name)
+            return topic_entries(topic.configs, defaults, factor, is_log_topic=is_log_topic)
         if not name:  # requests the dynamic cluster-wide defaults
             return []
         if name != str(self._node_id):

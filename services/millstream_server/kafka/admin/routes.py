@@ -56,7 +56,7 @@ def admin_routes(
     """Every node serves these requests, because clients treat every node as a broker."""
     changes = Changes(plane, images, config)
     discovery = Discovery(plane, images, dead_nodes, config)
-    topic_admin = Topics(changes, config.topic_configs, plane.retention)
+    topic_admin = Topics(changes, config, plane.retention)
     configs = Configs(images, changes, config, node_id, plane.retention)
     logs = Logs(plane, changes, config, broker)
     cluster, grpc_rows = always(CLUSTER), METADATA_SERVICE.rows

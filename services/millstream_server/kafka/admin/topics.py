@@ -1,6 +1,6 @@
 """CreateTopics, DeleteTopics and CreatePartitions. Each topic succeeds or fails by itself."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from operator import attrgetter
 
@@ -9,6 +9,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.node_retention import NodeRetention
 from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
 from millstream_server.kafka.admin.changes import (
@@ -35,13 +36,11 @@ _CREATE_TOPICS_WITH_QUOTA_ERROR, _CREATE_PARTITIONS_WITH_QUOTA_ERROR = 6, 3
 
 
 class Topics:
-    """The handlers of the requests about topics. ``defaults`` are the cluster's topic settings."""
+    """The handlers of the requests about topics."""
 
-    def __init__(
-        self, changes: Changes, defaults: Mapping[str, str], retention: NodeRetention
-    ) -> None:
+    def __init__(self, changes: Changes, config: ClusterConfig, retention: NodeRetention) -> None:
         self._changes = changes
-        self._defaults = defaults
+        self._config = config
         self._retention = retention
 
     async def create_topics(
@@ -70,7 +69,7 @@ class Topics:
             return
         result.num_partitions = len(topic.partitions)
         result.replication_factor = len(topic.partitions[0].replica_ids)
-        defaults = {**self._defaults, **self._retention.topic_configs}
+        defaults = {**self._config.topic_configs, **self._retention.topic_configs}
         result.configs = [
             create.CreatableTopicConfigs(
                 name=entry.name,
@@ -78,7 +77,12 @@ class Topics:
                 read_only=entry.read_only,
                 config_source=entry.config_source,
             )
-            for entry in topic_entries(topic.configs, defaults, result.replication_factor)
+            for entry in topic_entries(
+                topic.configs,
+                defaults,
+                result.replication_factor,
+                is_log_topic=self._config.log_topics.includes(topic.name),
+            )
         ]
 
     async def delete_topics(

@@ -1,6 +1,6 @@
 """A pool of worker processes, for work that would hold Python's global interpreter lock.
 
-The processes start on demand, and exit after some minutes without work.
+The processes start on demand, and exit after some time without work.
 """
 
 import asyncio
@@ -72,12 +72,16 @@ class _Worker:
 class WorkerPool:
     """Runs tasks in the order of their arrival, on at most ``count`` processes."""
 
-    def __init__(self, name: str, module: str, count: int, niceness: int) -> None:
-        """Each process runs ``module``, which calls ``worker_process.serve``."""
+    def __init__(
+        self, name: str, module: str, count: int, niceness: int, idle_s: float = _IDLE_S
+    ) -> None:
+        """Each process runs ``module``, which calls ``worker_process.serve``. It exits after
+        ``idle_s`` without a task."""
         self._name = name
         self._module = module
         self._niceness = niceness
         self._count = count
+        self._idle_s = idle_s
         self._queue: asyncio.Queue[tuple[bytes, asyncio.Future[bytes]]] = asyncio.Queue()
         # Each of these tasks owns one process.
         self._serving: set[asyncio.Task[None]] = set()
@@ -123,7 +127,7 @@ class WorkerPool:
     async def _next(self) -> tuple[bytes, asyncio.Future[bytes]] | None:
         """Return the next task, or None if there was none for a long time."""
         try:
-            async with asyncio.timeout(_IDLE_S):
+            async with asyncio.timeout(self._idle_s):
                 return await self._queue.get()
         except TimeoutError:
             return None if self._queue.empty() else self._queue.get_nowait()

@@ -121,3 +121,35 @@ def test_timestamp_bounds_fall_back_to_the_difference_and_apply_to_create_time_o
     ]
     given["message.timestamp.type"] = "LogAppendTime"
     assert topic_config.settings(given, {}).timestamp_bounds is None
+
+
+@pytest.mark.parametrize(
+    ("configs", "is_log_topic", "sealing"),
+    [
+        ({}, True, True),
+        ({}, False, False),
+        ({"seal.enable": " TRUE"}, False, True),
+        ({"seal.enable": "false"}, True, False),
+        ({"cleanup.policy": ""}, True, True),
+        ({"cleanup.policy": "delete,compact"}, True, False),
+    ],
+)
+def test_only_uncompacted_log_topics_are_sealed_by_default(
+    configs: dict[str, str], is_log_topic: bool, sealing: bool
+) -> None:
+    stored = topic_config.created(configs)
+    assert topic_config.settings(stored, {}, is_log_topic=is_log_topic).sealing == sealing
+    described = topic_config.effective(stored, {}, is_log_topic=is_log_topic)
+    assert described["seal.enable"] == str(sealing).lower()
+
+
+def test_sealing_and_compaction_cannot_both_be_set() -> None:
+    sealed, compacted = {"seal.enable": "true"}, {"cleanup.policy": "compact,delete"}
+    with pytest.raises(ServiceError, match="compacted topics cannot be sealed"):
+        topic_config.created(sealed | compacted)
+    for stored, change in ((sealed, compacted), (compacted, sealed)):
+        with pytest.raises(ServiceError, match="compacted topics cannot be sealed"):
+            topic_config.altered(stored, change, (), {})
+    assert topic_config.altered(sealed, compacted, ["seal.enable"], {}) == compacted
+    # A controller of 0.3.0 does not know the conflict.
+    assert not topic_config.settings(sealed | compacted, {}).sealing
