@@ -14,7 +14,7 @@ from millstream.record.batch import (
     frame,
 )
 
-# The most offsets that one placeholder covers. Some SDKs read this count as a signed number.
+# The most offsets that one filler covers. Some SDKs read this count as a signed number.
 _OFFSETS_MAX = (1 << 31) - 1
 _FIRST_OFFSET = attrgetter("first_offset")
 
@@ -65,7 +65,7 @@ class AbortedBatches(Generic[A]):
         return sorted(found.values(), key=_FIRST_OFFSET)
 
     def hidden_in(self, frames: bytes) -> bytes:
-        """Return the framed batches with *placeholders* instead of the aborted ones. A placeholder
+        """Return the framed batches with *fillers* instead of the aborted ones. A filler
         is an empty control batch that covers their offsets, so every SDK skips it. Raises
         CorruptBatchError."""
         pieces: list[bytes] = []
@@ -74,7 +74,7 @@ class AbortedBatches(Generic[A]):
             header = parse_header(frames, place.batch_start, place.end)
             is_aborted = self.transaction_of(header) is not None
             if hidden and not (is_aborted and _continues(hidden[0], header)):
-                pieces.append(_placeholder(hidden[0], hidden[-1].next_offset))
+                pieces.append(_filler(hidden[0], hidden[-1].next_offset))
                 hidden = []
             if is_aborted:
                 # Otherwise corrupt offsets would be sent with a new, valid checksum.
@@ -83,19 +83,19 @@ class AbortedBatches(Generic[A]):
             else:
                 pieces.append(frames[place.start : place.end])
         if hidden:
-            pieces.append(_placeholder(hidden[0], hidden[-1].next_offset))
+            pieces.append(_filler(hidden[0], hidden[-1].next_offset))
         return b"".join(pieces)
 
 
 def _continues(first: BatchHeader, header: BatchHeader) -> bool:
-    """Return True if one placeholder can reach from ``first`` to the end of ``header``."""
+    """Return True if one filler can reach from ``first`` to the end of ``header``."""
     return (
         header.leader_epoch == first.leader_epoch
         and header.next_offset - first.base_offset <= _OFFSETS_MAX
     )
 
 
-def _placeholder(first: BatchHeader, next_offset: int) -> bytes:
+def _filler(first: BatchHeader, next_offset: int) -> bytes:
     batch = build_batch(
         b"",
         record_count=0,

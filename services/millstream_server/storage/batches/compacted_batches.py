@@ -6,7 +6,7 @@ their offset, leader epoch, timestamps, key, value and headers. New batches are 
 even if the old ones were in Kafka's format.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import repeat
 from typing import NamedTuple
 
@@ -25,15 +25,16 @@ from millstream_server.storage.batches.kafka_records import NAMES_KEPT
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import RETYPED, has_append_time, is_retyped
 from millstream_server.storage.model.config import BATCH_BYTES_MAX
+from millstream_server.storage.model.producers import ProducerState
 
 # The producer epoch that identifies a merged batch. A merged batch has no producer id, and no other
 # batch without a producer id has a producer epoch.
 _MERGED = 1
 # Batches are merged up to this size, because many small batches take more space and are slower to
 # read.
-_MERGED_BYTES = 256 * 1024
-# An allowance for the batch header, and for the overhead of compressing an incompressible payload.
-_FRAMING_BYTES = 64 * 1024
+MERGED_BYTES = 256 * 1024
+# This leaves space for the header, and for the overhead of compressing an incompressible payload.
+PAYLOAD_BYTES_MAX = BATCH_BYTES_MAX - 64 * 1024
 _ROW_BYTES = 16
 _HEADER_BYTES = 12
 _TIME_DELTA_MAX = (1 << 31) - 1
@@ -43,7 +44,9 @@ _OFFSETS_MAX = 1 << 32
 Keeps = Callable[[bytes | None, bytes | None, int], bool]
 
 
-class _Row(NamedTuple):
+class Row(NamedTuple):
+    """A decoded record."""
+
     offset: int
     timestamp_ms: int
     key: bytes | None
@@ -57,7 +60,7 @@ class _Merged(Struct):
     # The header from which the new batch takes all fields that are not listed below.
     like: BatchHeader
     next_offset: int
-    rows: list[_Row] = field(default_factory=list)
+    rows: list[Row] = field(default_factory=list)
     size: int = 0
 
 
@@ -83,7 +86,7 @@ class BatchCompactor:
         """Process the next batch, and return the new batches that are complete."""
         has_records = header.record_count > 0 and not header.is_control
         try:
-            rows = _rows(batch, header, self._keeps) if has_records else []
+            rows = rows_of(batch, header, self._keeps) if has_records else []
         except ValueError:  # The producer sent a batch that cannot be decoded. Keep it unchanged.
             return [*self.finish(), batch]
         whole = len(rows) == header.record_count or header.is_control
@@ -95,7 +98,7 @@ class BatchCompactor:
                 return self._split(header, rows)
             # The records are kept without the producer id and sequence numbers. If the producer
             # still retries the batch, it receives an error.
-        elif has_records and whole and header.size >= _MERGED_BYTES:
+        elif has_records and whole and header.size >= MERGED_BYTES:
             return [*self.finish(), batch]
         done = [] if self._fits(header, has_rows=bool(rows)) else self.finish()
         return done + self._merge(header, rows)
@@ -113,10 +116,10 @@ class BatchCompactor:
         like = merged.like
         if merged.rows:
             like = like._replace(base_timestamp_ms=merged.rows[0].timestamp_ms)
-        payload = _payload(merged.rows, like, merged.next_offset)
+        payload = columnar_payload(merged.rows, like, merged.next_offset)
         return [_build(payload, merged.rows, like, merged.next_offset)]
 
-    def _split(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+    def _split(self, header: BatchHeader, rows: Sequence[Row]) -> list[bytes]:
         """Split one batch into several. The batch for the last offset keeps the producer id and
         sequence number, so that a new replica knows which sequence number comes next. Kafka
         producers fail permanently if their next batch is rejected."""
@@ -129,7 +132,7 @@ class BatchCompactor:
             base_sequence=header.last_sequence | header.base_sequence & RETYPED,
             base_timestamp_ms=rows[-1].timestamp_ms,
         )
-        payload = _payload(last, like, header.next_offset)
+        payload = columnar_payload(last, like, header.next_offset)
         return [*done, *self.finish(), _build(payload, last, like, header.next_offset)]
 
     def _fits(self, header: BatchHeader, *, has_rows: bool) -> bool:
@@ -146,7 +149,7 @@ class BatchCompactor:
         offset_count = header.next_offset - like.base_offset
         return header.leader_epoch == like.leader_epoch and offset_count <= _OFFSETS_MAX
 
-    def _merge(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+    def _merge(self, header: BatchHeader, rows: Sequence[Row]) -> list[bytes]:
         done: list[bytes] = []
         merged = self._merged or self._begin(header, header.base_offset)
         if rows and not merged.rows:  # So far the merged batch covers offsets but has no records.
@@ -157,7 +160,7 @@ class BatchCompactor:
             )
         for row in rows:
             if merged.rows and (
-                merged.size >= _MERGED_BYTES
+                merged.size >= MERGED_BYTES
                 or abs(row.timestamp_ms - merged.rows[0].timestamp_ms) > _TIME_DELTA_MAX
             ):
                 merged.next_offset = row.offset
@@ -171,8 +174,19 @@ class BatchCompactor:
         return done
 
     def _begin(self, header: BatchHeader, base_offset: int) -> _Merged:
-        self._merged = _Merged(_without_producer(header, base_offset), header.next_offset)
+        self._merged = _Merged(without_producer(header, base_offset), header.next_offset)
         return self._merged
+
+
+def latest_batches(producers: Iterable[ProducerState]) -> set[int]:
+    """Return the base offsets of the latest batches and the last marker of some producers. A new
+    replica needs their headers to detect duplicates."""
+    offsets: set[int] = set()
+    for state in producers:
+        offsets.update(batch.base_offset for batch in state.batches)
+        if state.marker:
+            offsets.add(state.marker.offset)
+    return offsets
 
 
 def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders) -> int:
@@ -183,21 +197,21 @@ def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders)
     return size
 
 
-def _with_only(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
+def _with_only(header: BatchHeader, rows: Sequence[Row]) -> bytes | None:
     """Rebuild a batch with only these records, or return None if consumers would reject the result.
     The batch can grow, because offsets with gaps must be stored explicitly, and the timestamps in a
     Kafka batch can be far apart."""
     try:
-        payload = _payload(rows, header, header.next_offset)
+        payload = columnar_payload(rows, header, header.next_offset)
     except OverflowError:
         return None
-    if len(payload) > BATCH_BYTES_MAX - _FRAMING_BYTES:
+    if len(payload) > PAYLOAD_BYTES_MAX:
         return None
     return _build(payload, rows, header, header.next_offset)
 
 
 def is_joined(header: BatchHeader) -> bool:
-    """Return True if compaction merged this batch from several. Another replica's log may end
+    """Return True if compaction or sealing merged this batch. Another replica's log may end
     inside it, where one of the original batches ended."""
     return not header.producer_id and header.producer_epoch == _MERGED
 
@@ -205,12 +219,13 @@ def is_joined(header: BatchHeader) -> bool:
 def from_offset(batch: bytes, header: BatchHeader, offset: int) -> bytes:
     """Return the part of a merged batch that begins at ``offset``, as a batch. Raises ValueError if
     the batch cannot be decoded."""
-    rows = _rows(batch, header, lambda _, __, at: at >= offset) if header.record_count else []
-    like = _without_producer(header, offset)
-    return _build(_payload(rows, like, header.next_offset), rows, like, header.next_offset)
+    rows = rows_of(batch, header, lambda _, __, at: at >= offset) if header.record_count else []
+    like = without_producer(header, offset)
+    return _build(columnar_payload(rows, like, header.next_offset), rows, like, header.next_offset)
 
 
-def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
+def without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
+    """Return the header of a merged batch that begins at ``base_offset``."""
     return header._replace(
         base_offset=base_offset,
         attributes=header.codec,
@@ -220,11 +235,12 @@ def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
     )
 
 
-def _rows(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[_Row]:
+def rows_of(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[Row]:
+    """Decode the records that are kept. Raises ValueError."""
     columns = columns_of(uncompressed(batch, header), header, NAMES_KEPT)
     base, base_ms = header.base_offset, header.base_timestamp_ms
     return [
-        _Row(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
+        Row(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
         for offset_delta, time_delta_ms, key, value, headers in zip(
             columns.offset_deltas or range(header.record_count),
             columns.timestamp_deltas_ms or repeat(0),
@@ -237,7 +253,8 @@ def _rows(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[_Row]:
     ]
 
 
-def _payload(rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes:
+def columnar_payload(rows: Sequence[Row], like: BatchHeader, next_offset: int) -> bytes:
+    """Encode records relative to the header ``like``. Raises OverflowError."""
     if not rows:
         return b""
     dense = len(rows) == next_offset - like.base_offset
@@ -252,7 +269,7 @@ def _payload(rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes
     )
 
 
-def _build(payload: bytes, rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes:
+def _build(payload: bytes, rows: Sequence[Row], like: BatchHeader, next_offset: int) -> bytes:
     """Build a stored batch that has the base offset and the other broker fields of ``like``."""
     codec = like.codec if rows else 0
     data = build_batch(
@@ -279,3 +296,19 @@ def placed_like(data: bytes, like: BatchHeader) -> bytes:
         synced_end_offset=like.synced_end_offset,
     )
     return head + data[BROKER_BYTES:]
+
+
+def stored_batch(payload: bytes, header: BatchHeader) -> bytes:
+    """Build a stored batch that has the fields of ``header``, with new checksums."""
+    data = build_batch(
+        payload,
+        record_count=header.record_count,
+        last_offset_delta=header.last_offset_delta,
+        attributes=header.attributes,
+        base_timestamp_ms=header.base_timestamp_ms,
+        max_timestamp_ms=header.max_timestamp_ms,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+    )
+    return placed_like(data, header)

@@ -26,7 +26,13 @@ from millstream.record import (
     compress,
     decompress,
 )
-from millstream.record.batch import ATTRIBUTE_KAFKA, BROKER_BYTES, CODEC_MASK, HEADER_BYTES
+from millstream.record.batch import (
+    ATTRIBUTE_KAFKA,
+    BROKER_BYTES,
+    CODEC_MASK,
+    HEADER_BYTES,
+    SEQUENCE_MODULUS,
+)
 from millstream.record.compression import LZ4, SNAPPY
 
 MAGIC = 2
@@ -73,6 +79,21 @@ def build(header: KafkaHeader, body: bytes, base_offset: int = 0, leader_epoch: 
     fields = FIELDS.pack(*header)
     length = RECORDS_AT - UNCOUNTED_BYTES + len(body)
     return FRONT.pack(base_offset, length, leader_epoch, MAGIC, _crc(fields, body)) + fields + body
+
+
+def payload_for(header: BatchHeader, records: bytes) -> bytes:
+    """Build the Kafka batch that a stored batch with this header wraps, from uncompressed
+    records."""
+    producer = header.producer_id, header.producer_epoch, header.base_sequence % SEQUENCE_MODULUS
+    fields = KafkaHeader(
+        header.attributes & ~ATTRIBUTE_KAFKA,
+        header.last_offset_delta,
+        header.base_timestamp_ms,
+        header.max_timestamp_ms,
+        *(producer if header.producer_id else (-1, -1, -1)),
+        header.record_count,
+    )
+    return build(fields, compress_records(header.codec, records))
 
 
 def compress_records(codec: int, records: bytes) -> bytes:

@@ -10,6 +10,7 @@ The per-record loops decode short varints inline, because a call would cost more
 """
 
 from collections.abc import Iterable
+from itertools import pairwise
 from typing import NamedTuple
 
 from millstream.record import Columns, CorruptRecordsError
@@ -270,10 +271,24 @@ def encode(records: Iterable[Fields]) -> bytes:
     return join(parts)
 
 
+def without_first(data: bytes, count: int, removed: int) -> bytes:
+    """Remove the first of ``count`` records, and renumber the others from zero. A malformed record
+    stays as it is. Raises CorruptRecordsError if ``walk`` does."""
+    starts = [0, *ends_and_times(data, count)[0]]
+    parts = []
+    for index, (start, end) in enumerate(pairwise(starts[removed:])):
+        try:
+            record = read_record(data, start, _RECORD_HEADERS_MAX)
+            parts.append(encode([record._replace(offset_delta=index)]))
+        except CorruptRecordsError:
+            parts.append(data[start:end])
+    return b"".join(parts)
+
+
 def _encode_headers(headers: RecordHeaders) -> bytes:
     parts = [_varint(len(headers))]
     for name, value in headers:
-        raw = name.encode()
+        raw = name.encode("utf-8", NAMES_KEPT)
         parts += (_varint(len(raw)), raw, _NULL if value is None else _varint(len(value)) + value)
     return b"".join(parts)
 

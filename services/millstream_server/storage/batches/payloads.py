@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from millstream.record import (
     BatchHeader,
     Columns,
+    compress,
     decode_keys,
     decode_records,
     decompress,
@@ -21,6 +22,13 @@ def uncompressed(batch: bytes, header: BatchHeader) -> bytes:
     if header.is_kafka:
         return kafka_batches.records_of(batch, header)
     return decompress(header.codec, batch[header.payload_start :])
+
+
+def compressed(payload: bytes, header: BatchHeader) -> bytes:
+    """Return the stored payload for a batch with this header. This reverses ``uncompressed``."""
+    if header.is_kafka:
+        return kafka_batches.payload_for(header, payload)
+    return compress(header.codec, payload)
 
 
 def columns_of(payload: bytes, header: BatchHeader, name_errors: str = "replace") -> Columns:

@@ -4,10 +4,10 @@ The new batches have no transactional attribute. They keep their offsets, produc
 numbers.
 """
 
-from millstream.record import BatchHeader, build_batch
+from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.storage.batches import kafka_batches
-from millstream_server.storage.batches.compacted_batches import placed_like
+from millstream_server.storage.batches.compacted_batches import stored_batch
 
 
 def as_ordinary(batch: bytes, header: BatchHeader) -> bytes:
@@ -18,25 +18,13 @@ def as_ordinary(batch: bytes, header: BatchHeader) -> bytes:
         inner = inner._replace(attributes=inner.attributes & ~ATTRIBUTE_TRANSACTIONAL)
         payload = kafka_batches.build(inner, payload[kafka_batches.RECORDS_AT :])
     attributes = header.attributes & ~ATTRIBUTE_TRANSACTIONAL
-    return _built(payload, header._replace(attributes=attributes))
+    return stored_batch(payload, header._replace(attributes=attributes))
 
 
-def emptied(header: BatchHeader) -> bytes:
-    """Return an aborted batch without its records."""
+def emptied(header: BatchHeader, *, keep_transaction: bool = False) -> bytes:
+    """Return a batch without its records. With ``keep_transaction``, it still needs its marker."""
+    attributes = header.attributes & ATTRIBUTE_TRANSACTIONAL if keep_transaction else 0
     time_ms = header.base_timestamp_ms
-    return _built(b"", header._replace(attributes=0, record_count=0, max_timestamp_ms=time_ms))
-
-
-def _built(payload: bytes, header: BatchHeader) -> bytes:
-    data = build_batch(
-        payload,
-        record_count=header.record_count,
-        last_offset_delta=header.last_offset_delta,
-        attributes=header.attributes,
-        base_timestamp_ms=header.base_timestamp_ms,
-        max_timestamp_ms=header.max_timestamp_ms,
-        producer_id=header.producer_id,
-        producer_epoch=header.producer_epoch,
-        base_sequence=header.base_sequence,
+    return stored_batch(
+        b"", header._replace(attributes=attributes, record_count=0, max_timestamp_ms=time_ms)
     )
-    return placed_like(data, header)

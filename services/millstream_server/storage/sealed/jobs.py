@@ -1,0 +1,162 @@
+"""The jobs that a broker sends to its sealing workers, and their results.
+
+A job changes no file except its targets, so it can be retried. It writes and syncs the targets, and
+the broker renames them. A job that fails returns ``Failed`` and leaves no target behind.
+"""
+
+from enum import Enum
+
+from msgspec import Struct, msgpack
+
+from millstream_server.storage.model.aborted import AbortedTransaction
+
+
+class SealedPaths(Struct, frozen=True):
+    """The files of a sealed segment."""
+
+    outline: str
+    parquet: str
+    index: str
+
+
+class PlainSource(Struct, frozen=True, tag=True):
+    """A rolled segment that is not sealed."""
+
+    path: str
+    size_bytes: int
+    base_offset: int
+    end_offset: int
+
+
+class SealedSource(Struct, frozen=True, tag=True):
+    """A sealed segment. Rows at or above ``end_offset`` were truncated, and are ignored."""
+
+    paths: SealedPaths
+    base_offset: int
+    end_offset: int
+
+
+Source = PlainSource | SealedSource
+
+
+class RewriteJob(Struct, frozen=True, tag=True):
+    """Writes consecutive segments as one sealed segment, which covers all their offsets. This
+    seals, merges and trims them, and replaces unusable indexes and outdated columns.
+
+    The sources must end at or below the last stable offset.
+    """
+
+    sources: tuple[Source, ...]
+    target: SealedPaths
+    # The topic's original timestamp type.
+    log_append_time: bool
+    producer_expiry_ms: int
+    # The aborted transactions that overlap the plain sources.
+    aborted: tuple[AbortedTransaction, ...] = ()
+    # The records below this offset are removed.
+    start_offset: int = 0
+    # Producers whose latest headers in the sources are no longer needed: they have expired, or have
+    # five later batches below the high watermark.
+    superseded_producers: frozenset[int] = frozenset()
+
+
+class Rewritten(Struct, frozen=True, tag=True):
+    """The sizes of a new sealed segment."""
+
+    outline_bytes: int
+    parquet_bytes: int
+    index_bytes: int
+    # The number of rows, and ``Manifest.record_bytes``.
+    record_count: int
+    record_bytes: int
+
+
+class UnsealJob(Struct, frozen=True, tag=True):
+    """Writes a sealed segment as a plain segment file with the same offsets."""
+
+    source: SealedSource
+    target_path: str
+
+
+class Unsealed(Struct, frozen=True, tag=True):
+    """The size of a new plain segment."""
+
+    size_bytes: int
+
+
+class FillJob(Struct, frozen=True, tag=True):
+    """Replaces the placeholders among some framed batches of an outline."""
+
+    parquet_path: str
+    frames: bytes
+
+
+class Filled(Struct, frozen=True, tag=True):
+    """Framed batches with the same offsets. One placeholder may have become several batches."""
+
+    frames: bytes
+
+
+class VerifyJob(Struct, frozen=True, tag=True):
+    """Verifies every byte of a sealed segment, at once or in steps. The step that begins at row
+    group 0 includes the outline and the index."""
+
+    paths: SealedPaths
+    first_group: int = 0
+    # The step ends after the row group with which it reaches this many bytes.
+    bytes_max: int | None = None
+
+
+class Verified(Struct, frozen=True, tag=True):
+    """The records are intact, as far as the step has read."""
+
+    read_bytes: int
+    # The ``first_group`` of the next step, or None after the last.
+    next_group: int | None
+    # True if the index is missing, corrupt or outdated, or an older parser derived the columns.
+    needs_refresh: bool
+
+
+class FailureKind(Enum):
+    """Why a job failed."""
+
+    # A source is corrupt. No other kind means that records are at risk.
+    CORRUPT = "corrupt"
+    MISSING = "missing"
+    DISK_FULL = "disk full"
+    NEWER_FORMAT = "newer format"
+    IO = "I/O error"
+    # A target did not read back as it was written. The sources are intact.
+    BAD_OUTPUT = "bad output"
+
+
+class Failed(Struct, frozen=True, tag=True):
+    """A failed job, and the file that caused the failure."""
+
+    kind: FailureKind
+    path: str
+    message: str
+    # The number of the OSError, or 0.
+    errno: int = 0
+
+
+Job = RewriteJob | UnsealJob | FillJob | VerifyJob
+Result = Rewritten | Unsealed | Filled | Verified | Failed
+
+_JOBS: msgpack.Decoder[Job] = msgpack.Decoder(Job)
+_RESULTS: msgpack.Decoder[Result] = msgpack.Decoder(Result)
+
+
+def encode(message: Job | Result) -> bytes:
+    """Encode a job or a result for another process of the same version."""
+    return msgpack.encode(message)
+
+
+def decode_job(data: bytes) -> Job:
+    """Decode the output of ``encode``."""
+    return _JOBS.decode(data)
+
+
+def decode_result(data: bytes) -> Result:
+    """Decode the output of ``encode``."""
+    return _RESULTS.decode(data)

@@ -1,0 +1,155 @@
+"""The manifest of a sealed Parquet file, which describes and checksums its row groups.
+
+Parquet's own checksums cover neither page headers nor the footer. The manifest covers both. It lies
+just before the footer, where other Parquet readers do not look::
+
+    "PAR1"
+    column chunks    each has a CRC-32C in the manifest
+    manifest         MessagePack
+    24 bytes         manifest length (4) · format version (4) · digest (16), little-endian
+    footer · footer length (4) · "PAR1"
+
+The digest is the start of the SHA-256 of the manifest, the version and the footer with its last
+eight bytes. It therefore identifies the content of the whole file. A later release may add columns
+and manifest fields without a new format version, if it is safe to ignore them.
+"""
+
+import struct
+from hashlib import sha256
+from typing import NamedTuple, Protocol
+
+from msgspec import Struct, msgpack
+
+from millstream.record import CorruptBatchError
+from millstream_server.storage.model.errors import NewerFormatError
+
+FORMAT_VERSION = 1
+MAGIC = b"PAR1"
+# The length and the CRC-32C of a column chunk.
+CHUNK = struct.Struct("<II")
+_TRAILER = struct.Struct("<II16s")
+_END = struct.Struct("<I4s")
+
+
+class CorruptFileError(CorruptBatchError):
+    """A Parquet file fails a checksum, or lacks the records that its outline describes."""
+
+
+class RangeReader(Protocol):
+    """An immutable file or object. Its methods may raise OSError."""
+
+    def read(self, position: int, length: int) -> bytes:
+        """Read up to ``length`` bytes; fewer only at the end."""
+
+    def size(self) -> int:
+        """Return the length in bytes."""
+
+
+class RowGroup(Struct, frozen=True):
+    """A row group. It has at least one row."""
+
+    first_offset: int
+    # The offset after the last row.
+    next_offset: int
+    row_count: int
+    # The approximate size of the records as uncompressed batches.
+    size_bytes: int
+    # The range of the times by which searches sort and filter the rows, including both ends.
+    min_sort_ms: int
+    max_sort_ms: int
+    # The stored record columns that are not null or empty in all rows, of those that can be.
+    used_columns: frozenset[str]
+    # The position of the first column chunk, and a ``CHUNK`` for each. The chunks have no gaps.
+    position: int = 0
+    chunks: bytes = b""
+
+    @property
+    def has_keys(self) -> bool:
+        """True if any row has a key."""
+        return "key" in self.used_columns or "key_bytes" in self.used_columns
+
+    @property
+    def has_headers(self) -> bool:
+        """True if any row has a header."""
+        return "headers" in self.used_columns or "headers_bytes" in self.used_columns
+
+
+class Undecodable(Struct, frozen=True):
+    """A committed batch that has no rows, because its producer sent an invalid payload."""
+
+    base_offset: int
+    next_offset: int
+    # No record of the batch sorts after this time.
+    max_sort_ms: int
+    reason: str
+
+
+class Manifest(Struct, frozen=True):
+    """The description of a Parquet file."""
+
+    groups: tuple[RowGroup, ...]
+    undecodable: tuple[Undecodable, ...]
+    # The version of the line parser that derived the field columns and the nanoseconds.
+    parser_version: int
+
+    @property
+    def record_bytes(self) -> int:
+        """The approximate size of all rows as uncompressed batches."""
+        return sum(group.size_bytes for group in self.groups)
+
+
+class Trailer(NamedTuple):
+    """Locates the manifest and the footer. ``read_tail`` verifies it."""
+
+    file_id: bytes
+    version: int
+    position: int
+    manifest_bytes: int
+    file_bytes: int
+
+
+def encode_tail(manifest: Manifest, footer: bytes) -> bytes:
+    """Return the bytes that follow the column chunks. ``footer`` includes the last eight bytes."""
+    encoded = msgpack.encode(manifest, order="deterministic")
+    digest = _digest(encoded, FORMAT_VERSION, footer)
+    return encoded + _TRAILER.pack(len(encoded), FORMAT_VERSION, digest) + footer
+
+
+def read_trailer(file: RangeReader) -> Trailer:
+    """Identify a file with two small reads. Raises CorruptFileError and OSError."""
+    size = file.size()
+    footer_bytes, magic = _END.unpack(read_exactly(file, size - _END.size, _END.size))
+    if magic != MAGIC:
+        raise CorruptFileError("the file does not end with a Parquet footer")
+    position = size - _END.size - footer_bytes - _TRAILER.size
+    length, version, digest = _TRAILER.unpack(read_exactly(file, position, _TRAILER.size))
+    return Trailer(digest, version, position - length, length, size)
+
+
+def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
+    """Return the manifest and the footer. Raises CorruptFileError, NewerFormatError and OSError."""
+    tail = read_exactly(file, trailer.position, trailer.file_bytes - trailer.position)
+    encoded, footer = tail[: trailer.manifest_bytes], tail[trailer.manifest_bytes + _TRAILER.size :]
+    if _digest(encoded, trailer.version, footer) != trailer.file_id:
+        raise CorruptFileError("the checksum of the Parquet footer does not match")
+    if trailer.version > FORMAT_VERSION:
+        raise NewerFormatError(
+            f"the sealed segment has format {trailer.version}: upgrade this node to read it"
+        )
+    return msgpack.decode(encoded, type=Manifest), footer
+
+
+def read_manifest(file: RangeReader) -> Manifest:
+    """Return the verified manifest of a file. Raises the errors of ``read_tail``."""
+    return read_tail(file, read_trailer(file))[0]
+
+
+def read_exactly(file: RangeReader, position: int, length: int) -> bytes:
+    """Read a range that must exist. Raises CorruptFileError and OSError."""
+    if position < 0 or len(data := file.read(position, length)) < length:
+        raise CorruptFileError("the Parquet file is truncated, or a length in it is wrong")
+    return data
+
+
+def _digest(manifest: bytes, version: int, footer: bytes) -> bytes:
+    return sha256(manifest + version.to_bytes(4, "little") + footer).digest()[:16]
