@@ -5,8 +5,11 @@ followed by its bytes. The worker exits when the broker closes the socket or die
 """
 
 import contextlib
+import os
+import select
 import socket
 import struct
+import threading
 from collections.abc import Callable
 
 from millstream_server.runtime.system.memory import (
@@ -25,6 +28,7 @@ def serve(run_task: Callable[[bytes], bytes]) -> None:
     keep_big_blocks_on_the_heap()
     collect_garbage_rarely()
     broker = socket.socket(fileno=0)
+    threading.Thread(target=_exit_on_hangup, args=(broker,), daemon=True).start()
     tasks = broker.makefile("rb")
     with contextlib.suppress(ConnectionError):
         while len(prefix := tasks.read(LENGTH.size)) == LENGTH.size:
@@ -33,3 +37,12 @@ def serve(run_task: Callable[[bytes], bytes]) -> None:
                 return
             result = run_task(task)
             broker.sendall(LENGTH.pack(len(result)) + result)
+
+
+def _exit_on_hangup(broker: socket.socket) -> None:
+    """Abandon the current task if the broker dies. It might otherwise write to a log directory
+    that a restarted broker has already recovered."""
+    poll = select.poll()
+    poll.register(broker, select.POLLHUP)
+    poll.poll()
+    os._exit(0)
