@@ -21,9 +21,10 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Files
-from millstream_server.runtime.system.production import SystemClock, SystemFiles
+from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
 from millstream_server.runtime.transport.server import Server
 from tests.fakes.cluster import FakeMetadata
+from tests.fakes.sealed_jobs import InProcessJobs
 
 _OPTIONS = (
     ("grpc.max_receive_message_length", 16 << 20),
@@ -48,14 +49,18 @@ class BrokerNode:
         self.view = metadata.view(node_id)
         self.node_id = node_id
         self.registry = CollectorRegistry()
+        disk = files or SystemFiles()
         self.app = BrokerApp(
             config or BrokerConfig(),
             NodeIdentity("test", node_id, bytes(16), "127.0.0.1", 0, "", frozenset({"broker"}), ""),
             str(path),
             clock=SystemClock(),
-            files=files or SystemFiles(),
+            files=disk,
             random=Random(node_id),
             metrics=self.registry,
+            sealed_jobs=lambda: InProcessJobs(
+                disk, ThreadExecutor("sealed-jobs", asyncio.get_running_loop())
+            ),
         )
         self.server = Server(Limits(message_bytes_max=16 << 20))
         self._table = CallTable(self.server, self.registry, callers=callers)

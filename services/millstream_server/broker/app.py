@@ -40,6 +40,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.sealed_jobs import SealedJobs, fill_workers, rewrite_worker
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
@@ -90,10 +91,12 @@ class BrokerApp:
         random: Random,
         metrics: CollectorRegistry,
         executor: ExecutorFactory | None = None,
+        sealed_jobs: Callable[[], SealedJobs] | None = None,
         dial: Dial = dial_plaintext,
     ) -> None:
         """Create the broker without starting it. ``path`` is the log directory. ``executor``
-        creates an executor with a given name, and defaults to a real thread."""
+        creates an executor with a given name, and defaults to a real thread. ``sealed_jobs``
+        creates a replacement for a pool of worker processes."""
         config.validate()
         self._config = config
         self._identity = identity
@@ -131,6 +134,8 @@ class BrokerApp:
         self._conversion_workers = WorkerPool(
             "conversion", conversion_worker.__name__, config.conversion_workers, niceness=0
         )
+        self._fills = sealed_jobs() if sealed_jobs else fill_workers()
+        self._rewrites = sealed_jobs() if sealed_jobs else rewrite_worker(config.seal_niceness)
         self._disk: Disk | None = None
         # Each stage of startup adds the step that undoes it. Unlike an exit stack, ``stop`` skips
         # the remaining steps after a failure, because such a shutdown must not be marked as clean.
@@ -220,6 +225,8 @@ class BrokerApp:
                 [self._thread(f"log-read-{n}") for n in range(config.cold_read_threads)]
             ),
             checks=self._thread("batch-check"),
+            fills=self._fills,
+            rewrites=self._rewrites,
         )
         self.replicas = Replicas(context)
         self._joins = Joins(context, TransactionCoordinators(cluster, self._dial))
@@ -380,6 +387,8 @@ class BrokerApp:
         """Stop the threads and the worker processes, which may perform disk I/O."""
         await self._search_workers.close()
         await self._conversion_workers.close()
+        await self._fills.close()
+        await self._rewrites.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []

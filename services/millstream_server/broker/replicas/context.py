@@ -10,6 +10,7 @@ from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
+from millstream_server.broker.replicas.sealed_jobs import SealedJobs
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock, Executor
 from millstream_server.runtime.system.soon import Soon
@@ -33,6 +34,8 @@ class BrokerContext:
         soon: Soon,
         reads: ReadPool,
         checks: Executor,
+        fills: SealedJobs,
+        rewrites: SealedJobs,
     ) -> None:
         self.config = config
         self.node_id = node_id
@@ -45,6 +48,9 @@ class BrokerContext:
         self.reads = reads
         # A single thread that validates the payloads of compressed batches, in order.
         self.checks = checks
+        # The workers for sealed files: for reads, and at low priority for background jobs.
+        self.fills = fills
+        self.rewrites = rewrites
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``
