@@ -1,0 +1,55 @@
+"""Builds the bitmap of a row group from its raw and its decoded text. No I/O."""
+
+from collections.abc import Iterable
+from itertools import filterfalse
+from math import ceil
+
+import numpy as np
+import stringzilla
+
+from millstream_server.logs.index.decoding import BOUNDARY, UncertainTextError, decoded_texts
+from millstream_server.logs.index.layout import STRIPES, Bitmap
+from millstream_server.logs.index.windows import (
+    Windows,
+    bits_in_slice,
+    count_hashes,
+    distinct_windows,
+    folded,
+    hashes_of,
+)
+from millstream_server.logs.line.folding import FOLDS_TO_ASCII
+
+_BITS_PER_HASH = 1.5
+# Random text such as Base64 has a new window at every byte. Its bitmap fills up instead of growing.
+_BITS_PER_TEXT_BYTE_MAX = 1
+_WINDOWS_PER_STEP = 1 << 13
+_ANY_TEXT = Bitmap(b"\xff" * STRIPES, has_disguises=True)
+
+
+def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
+    """Return the bitmap for the values, keys, header names and header values of a row group."""
+    present = list(filter(None, texts))
+    data = BOUNDARY.join(present)
+    text_bytes = len(data)
+    try:
+        decoded = decoded_texts(data)
+    except UncertainTextError:
+        return _ANY_TEXT
+    has_disguises = bool(decoded)
+    if not data.isascii():
+        # Folding is slow, so it is limited to the texts that need it.
+        others = BOUNDARY.join(filterfalse(bytes.isascii, present))
+        has_disguises |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
+        data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
+    windows = distinct_windows(BOUNDARY.join([data, *map(folded, decoded)]))
+    return Bitmap(_bits_for(windows, text_bytes), has_disguises)
+
+
+def _bits_for(windows: Windows, text_bytes: int) -> bytes:
+    size_bits = min(_BITS_PER_HASH * count_hashes(windows), _BITS_PER_TEXT_BYTE_MAX * text_bytes)
+    slice_bytes = max(1, ceil(size_bits / (8 * STRIPES)))
+    is_set = np.zeros(8 * slice_bytes * STRIPES, np.bool_)
+    for start in range(0, len(windows), _WINDOWS_PER_STEP):
+        stripes, fractions = hashes_of(windows[start : start + _WINDOWS_PER_STEP])
+        is_set[stripes * (8 * slice_bytes) + bits_in_slice(fractions, slice_bytes)] = True
+    return np.packbits(is_set, bitorder="little").tobytes()

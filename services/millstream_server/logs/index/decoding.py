@@ -1,0 +1,104 @@
+r"""Finds every text that a parser could decode from some records, without parsing them.
+
+A parser takes parts of a text, resolves JSON escapes, removes colour codes and decodes journald's
+arrays of bytes, in an order that depends on the formats. This module applies those steps in every
+order until nothing new appears, so it need not know any format.
+
+It works on *fragments*, the texts between two quotes. Every escaped value begins after a quote, so
+escapes align in a fragment as they do for a parser. Escapes such as ``\n`` and ``\"`` stand for
+characters that no window contains, so fragments that have only those are not decoded.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+
+import stringzilla
+
+from millstream_server.logs.line.formats.text import COLOUR
+from millstream_server.logs.line.layers import BYTES_KEY
+
+#: Separates independent texts.
+BOUNDARY = b'","'
+# Separates fragments. Unlike after a boundary, the text that followed in the record is unknown.
+_GAP = b'"\0"'
+_ESCAPE_STARTS = (b"\\u", b"\\/")
+_COLOUR_STARTS = (b"\x1b", b"#033")
+_COLOUR = re.compile(COLOUR.pattern.encode())
+_LITERAL_BACKSLASH = re.compile(rb"\\(?![/bfnrt]|u[0-9a-fA-F]{4})")
+_BYTES_KEY = b'"' + BYTES_KEY.encode()
+# The group has the numbers of an array. Without it, the value may be an array in disguise.
+_ARRAY = re.compile(_BYTES_KEY + rb'\\*+"[\s:]*+(?:\[([\s0-9,]*+)\]|[\[\x1b#\0]|\\++(?!"))')
+# These bound the work for crafted or binary records.
+_STEPS_MAX = 32
+_GROWTH_MAX = 8
+_EXTRA_BYTES = 1 << 16
+
+
+class UncertainTextError(Exception):
+    """The records may hold any text."""
+
+
+def decoded_texts(data: bytes) -> list[bytes]:
+    """Return the texts that are hidden in the data. Raises UncertainTextError."""
+    texts: list[bytes] = []
+    bytes_left = _GROWTH_MAX * len(data) + _EXTRA_BYTES
+    for _ in range(_STEPS_MAX):
+        decoded = [_unescaped(data), _without_colours(data), *_arrays(data)]
+        if not (data := BOUNDARY.join(filter(None, decoded))):
+            return texts
+        texts.append(data)
+        if (bytes_left := bytes_left - len(data)) < 0:
+            break
+    raise UncertainTextError
+
+
+def _unescaped(data: bytes) -> bytes:
+    """Return the fragments with escapes, after one level of those is resolved."""
+    if not (fragments := _fragments_with(data, _ESCAPE_STARTS)):
+        return b""
+    escaped = b'","'.join(fragments).replace(b"\\\\", b"\\u005c")
+    escaped = _LITERAL_BACKSLASH.sub(rb"\\u005c", escaped)
+    texts = json.loads(f'["{escaped.decode("utf-8", "replace")}"]', strict=False)
+    return _changed(fragments, [text.encode("utf-8", "surrogatepass") for text in texts])
+
+
+def _without_colours(data: bytes) -> bytes:
+    """Return the fragments with colour codes, after those are removed."""
+    if not (fragments := _fragments_with(data, _COLOUR_STARTS)):
+        return b""
+    # Invalid bytes on both sides of a code must not become a character.
+    plain = _COLOUR.sub(b"", b'"'.join(fragments).decode("utf-8", "replace").encode())
+    if any(start in plain for start in _COLOUR_STARTS) and _COLOUR.search(plain):
+        # A code was inside another. A parser may remove the outer codes from any part of the text.
+        raise UncertainTextError
+    return _changed(fragments, plain.split(b'"'))
+
+
+def _arrays(data: bytes) -> Iterator[bytes]:
+    """Yield the messages that journald wrote as arrays of bytes."""
+    if stringzilla.find(data, _BYTES_KEY) < 0:
+        return
+    for found in _ARRAY.finditer(data):
+        if found[1] is None:
+            raise UncertainTextError
+        with suppress(ValueError):  # The numbers are not bytes.
+            yield bytes(map(int, found[1].split(b",")))
+
+
+def _fragments_with(data: bytes, starts: tuple[bytes, ...]) -> list[bytes]:
+    """Return the distinct fragments that contain any of the byte strings."""
+    fragments = []
+    for start in starts:
+        end = 0
+        while (position := stringzilla.find(data, start, end)) >= 0:
+            if (end := data.find(b'"', position)) < 0:
+                end = len(data)
+            fragments.append(data[data.rfind(b'"', 0, position) + 1 : end])
+    return list(dict.fromkeys(fragments))
+
+
+def _changed(fragments: list[bytes], decoded: list[bytes]) -> bytes:
+    changed = [new for old, new in zip(fragments, decoded, strict=True) if new != old]
+    return _GAP.join([b"", *changed, b""]) if changed else b""

@@ -1,0 +1,80 @@
+"""The format of a search index file. Integers are little-endian.
+
+==========  ======================================================================================
+header      magic, format version, size of the directory, CRC-32C of the directory
+directory   ``Directory`` in MessagePack
+stripes     ``STRIPES`` blocks. Block *n* has the *n*-th slice of every row group's bitmap.
+sections    a block for each section, in the order of the directory
+==========  ======================================================================================
+
+All bits of a window are in the same stripe, so a lookup reads one block per window, however many
+row groups the file has. Each block ends with a checksum that also covers its position and the
+directory. A block that is zeroed, misplaced or left over from another file therefore fails too.
+"""
+
+import struct
+
+import google_crc32c
+import msgspec
+
+MAGIC = b"MSIX"
+FORMAT_VERSION = 1
+#: Increase this whenever the same records would get another bitmap: after a change of the decoded
+#: texts, the windows or their hashes. A new log format or field does not affect it.
+NORMALIZATION_VERSION = 1
+HEADER = struct.Struct("<4sIII")
+CHECKSUM_BYTES = 4
+STRIPES = 512
+
+
+class RowGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A row group of the Parquet file."""
+
+    base_offset: int
+    #: The offset after that of the last row.
+    end_offset: int
+    rows: int
+    #: The uncompressed size.
+    record_bytes: int
+    #: The range of the timestamps by which a search sorts and filters.
+    min_timestamp_ms: int
+    max_timestamp_ms: int
+
+
+class Bitmap(msgspec.Struct, frozen=True):
+    """A Bloom filter of the windows of one row group."""
+
+    #: ``STRIPES`` slices of equal size.
+    bits: bytes
+    #: False if the records have no escape for a character of a window, colour code, array of bytes
+    #: or letter that folds to ASCII.
+    has_disguises: bool
+
+
+class Section(msgspec.Struct, frozen=True):
+    """Data that the index stores without interpreting it."""
+
+    version: int
+    data: bytes
+
+
+class Directory(msgspec.Struct, frozen=True):
+    """The table of contents. Readers ignore fields that they do not know."""
+
+    #: Identifies the content of the Parquet file.
+    identity: bytes
+    normalization_version: int
+    #: Each version of Unicode adds letters to the case folding.
+    unicode_version: str
+    groups: list[RowGroup]
+    slice_bytes: list[int]
+    has_disguises: list[bool]
+    #: The name, version and size of each section.
+    sections: list[tuple[str, int, int]]
+
+
+def block_checksum(directory_crc: int, position: int, data: bytes) -> bytes:
+    """Return the bytes that follow a block's data."""
+    seed = google_crc32c.extend(directory_crc, position.to_bytes(8, "little"))
+    crc: int = google_crc32c.extend(seed, data)
+    return crc.to_bytes(CHECKSUM_BYTES, "little")
