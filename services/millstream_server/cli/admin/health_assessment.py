@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cluster.health_rules import Counts, Finding, Severity, not_responding, worst
+from millstream_server.runtime.text.quantities import counted
 
 if TYPE_CHECKING:
     from millstream import ClusterHealth, HealthFinding

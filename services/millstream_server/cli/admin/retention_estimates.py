@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from millstream_server.cli.invocation.quantities import counted, format_size
+from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from millstream import Admin, TopicDeletion

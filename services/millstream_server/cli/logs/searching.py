@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from itertools import chain
 
 from millstream import SearchHit
-from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.logs.hit_writers import HitWriter, line_writer
 from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.cli.logs.session import Session
+from millstream_server.runtime.text.quantities import counted
 
 _HITS_PER_WRITE = 1000
 

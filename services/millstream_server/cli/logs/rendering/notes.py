@@ -4,7 +4,6 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from millstream_server.cli.invocation.quantities import counted, format_size
 from millstream_server.cli.logs.rendering.local_time import describe_time
 from millstream_server.cli.logs.rendering.terminal_text import (
     CYAN,
@@ -14,6 +13,7 @@ from millstream_server.cli.logs.rendering.terminal_text import (
     width_of,
 )
 from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from millstream import SearchProgress

@@ -6,12 +6,12 @@ from time import monotonic
 from typing import IO
 
 from millstream.logging.line import Headers
-from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.ship.advice import time_advice
 from millstream_server.cli.ship.pipes.spool_sender import SpoolSender
 from millstream_server.logs.entries.decompression import CorruptInputError, Decompressor
 from millstream_server.logs.entries.reader import QUIET_S, Entry, EntryReader
+from millstream_server.runtime.text.quantities import counted
 
 # The largest capacity of a pipe, so that one read empties it.
 _READ_BYTES = 1024 * 1024

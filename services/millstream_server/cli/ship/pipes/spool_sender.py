@@ -18,12 +18,12 @@ from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import ServiceError
 from millstream_server.cli.invocation.failures import EXIT_FAILED, EXIT_OK, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
-from millstream_server.cli.invocation.quantities import counted
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.ship.options import ShipOptions
 from millstream_server.cli.ship.pipes.run_marker import RunMarker
 from millstream_server.cli.ship.pipes.stop_signals import StopSignals
 from millstream_server.logs.entries.reader import Entry
+from millstream_server.runtime.text.quantities import counted
 
 _SETTINGS = {"compression.type": "zstd", "tune.malloc": True, "delivery.timeout.ms": 2**53}
 # Lines wait in memory only if the spool is full or its disk fails.
