@@ -1,0 +1,119 @@
+"""Regular expressions, and the cheap conditions that their matches meet.
+
+RE2's Python module does not expose its syntax tree, so a pattern is divided into tokens here, after
+RE2 has accepted it. Anything that is not a plain character stands for unknown text.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Any
+
+_MEMORY_BYTES = 1 << 20
+_TOKEN = re.compile(
+    r"""(?P<flags> \(\?[-imsU]*\) )
+    | (?P<open> \( (?: \?P?<[^>]*> | \?[-imsU]*: )? )
+    | (?P<optional> (?: [*?] | \{0[0-9]*(?:,[0-9]*)?\} ) \?? )
+    | (?P<repeated> (?: \+ | \{[0-9]+(?:,[0-9]*)?\} ) \?? )
+    | (?P<anchor> [$^] | \\[AbBz] )
+    | (?P<plain> [\w !"\#%&',/:;<=>@~-] | \\[ -/:->@\[-`{-~] )
+    | \[ \^?+ \]?+ (?: \[:\^?[a-z]+:\] | \\. | [^\]] )*+ \]
+    | \\ (?: [pPx]\{[^}]*\} | x.. | [pP]. | [0-7]{1,3} | . )
+    | .""",
+    re.ASCII | re.DOTALL | re.VERBOSE,
+)
+# Quotations, and ranges that end with a bracket, change the meaning of later tokens.
+_UNUSUAL = re.compile(r"\\Q|-\[:")
+_GROUPS_MAX = 50
+# Each text costs a pass over the data, and shorter texts exclude few lines.
+_SETS_MAX = 3
+_ALTERNATIVES_MAX = 16
+_USEFUL_LENGTH = 3
+
+#: For each inner list, a match contains one of its texts.
+_Literals = list[list[str]]
+
+
+class Pattern:
+    """A regular expression in RE2's syntax."""
+
+    def __init__(self, text: str) -> None:
+        """Raises ValueError if RE2 rejects the pattern."""
+        self._compiled = _compile(text)
+        is_understood = not _UNUSUAL.search(text) and text.count("(") <= _GROUPS_MAX
+        self._text = text if is_understood else ""
+
+    def first_match(self, text: str) -> str | None:
+        """Return the first part of a text that matches."""
+        found = self._compiled.search(text.encode("utf-8", "replace"))
+        return None if found is None else found.group().decode("utf-8", "replace")
+
+    def may_match_within(self, text: str) -> bool:
+        """False if the pattern finds nothing in any part of a text, wherever that part begins."""
+        return self._unanchored.search(text.encode("utf-8", "replace")) is not None
+
+    def literals(self) -> _Literals:
+        """Return the texts that every match contains in some letter case, the longest first."""
+        best = sorted(_in_group(_TOKEN.finditer(self._text)), key=_shortest, reverse=True)
+        others = [texts for texts in best[1:_SETS_MAX] if _shortest(texts) >= _USEFUL_LENGTH]
+        return best[:1] + others
+
+    @cached_property
+    def _unanchored(self) -> Any:
+        text = _TOKEN.sub(lambda token: "(?:)" if token["anchor"] else token[0], self._text)
+        try:
+            return _compile(text)
+        except ValueError:  # Without its anchors, a pattern may need more memory.
+            return _compile("")
+
+
+def _compile(text: str) -> Any:
+    import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
+    options = re2.Options()
+    options.log_errors = False
+    options.never_capture = True
+    options.max_mem = _MEMORY_BYTES
+    try:
+        return re2.compile(text.encode(), options)
+    except re2.error as error:
+        raise ValueError(error.args[0].decode(errors="replace")) from None
+
+
+def _in_group(tokens: Iterator[re.Match[str]]) -> _Literals:
+    """Consume the tokens up to the end of the current group, and return its literals."""
+    branches: list[list[str | _Literals]] = [[]]
+    for token in tokens:
+        items = branches[-1]
+        if token[0] == ")":
+            break
+        if token[0] == "|":
+            branches.append([])
+        elif token["plain"]:
+            items.append(token[0][-1])
+        elif token["open"]:
+            items.append(_in_group(tokens))
+        elif token["optional"]:
+            items[-1:] = [[]]
+        elif token["repeated"]:
+            items[-1:] = [_in_sequence(items[-1:])]
+        elif not token["flags"]:  # A repetition after flags applies to the item before them.
+            items.append([])
+    each = list(map(_in_sequence, branches))
+    if len(each) == 1:
+        return each[0]
+    if not all(each):
+        return []
+    texts = [text for literals in each for text in max(literals, key=_shortest)]
+    return [texts] if len(texts) <= _ALTERNATIVES_MAX else []
+
+
+def _in_sequence(items: list[str | _Literals]) -> _Literals:
+    """Join adjacent characters, and add the literals of the other items."""
+    joined = "".join(item if isinstance(item, str) else "\n" for item in items)
+    inner = [texts for item in items if not isinstance(item, str) for texts in item]
+    return [[text] for text in joined.split("\n") if text] + inner
+
+
+def _shortest(texts: list[str]) -> int:
+    return min(map(len, texts))
