@@ -302,6 +302,20 @@ class Field:
             return [*line.message_and_trace()[:1], *line.messages(), *texts]
         return texts
 
+    def enclosing_text(self, line: Line) -> str | None:
+        """Return a text that contains each of ``texts``, without parsing the line's inner layers.
+        Returns None if those layers may decode their values."""
+        text = line.free_text
+        if self.name == _TOPIC or _hides_values(text) or "\x1b" in text or "#033" in text:
+            return None
+        found = self.locate_in(line.json.fields) if line.json else []
+        if line.headers or line.key is not None:
+            found += self.locate_in_envelope(line)
+        own = [
+            as_text(value) for value, _ in found if value is not text and type(value) is not dict
+        ]
+        return "\0".join([text, *own])
+
     def shown_texts(self, line: Line) -> list[str]:
         """Return the distinct values under which a line is counted."""
         if self.name == MESSAGE and (messages := line.message_and_trace() or line.messages()):

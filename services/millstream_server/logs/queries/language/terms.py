@@ -7,8 +7,10 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.folding import fold, unfolded
+from millstream_server.logs.line.layers import MESSAGE
 from millstream_server.logs.line.levels import CODED_LEVELS, LEVEL, LEVELS, level_signs, line_rank
 from millstream_server.logs.queries.language.numbers import number_in, scientific_parts
+from millstream_server.logs.queries.language.patterns import Pattern
 from millstream_server.logs.queries.language.requirements import Clue, LevelNumbers, Mark, Required
 from millstream_server.logs.queries.language.time_values import bound_in, time_in
 from millstream_server.logs.queries.language.values import digest, normalized
@@ -24,10 +26,6 @@ class Condition(NamedTuple):
 
 
 Comparison = Callable[[Any, Any], bool]
-
-# The plain characters at the start of a regular expression, unless the last one is optional.
-_PLAIN_START = re.compile(r"\^?((?:[\w :=,@/-](?![*?{]))*)", re.ASCII)
-_PATTERN_MEMORY_BYTES = 1 << 20
 
 
 class Term(Protocol):
@@ -240,34 +238,22 @@ class MatchesPattern(_ValueTerm):
 
     def __init__(self, field: Field, pattern: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
-        import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
-
         super().__init__(field)
-        options = re2.Options()
-        options.log_errors = False
-        options.never_capture = True
-        options.max_mem = _PATTERN_MEMORY_BYTES
-        try:
-            self._compiled = re2.compile(pattern.encode(), options)
-        except re2.error as error:
-            raise ValueError(error.args[0].decode(errors="replace")) from None
-        self._pattern = pattern
-
-    def _search(self, text: str) -> Any:
-        return self._compiled.search(text.encode("utf-8", "replace"))
+        self._pattern = Pattern(pattern)
+        self._needs_inner_layers = field.name == MESSAGE or bool(field.marks)
 
     def _accepts(self, text: str) -> bool:
-        return self._search(text) is not None
+        return self._pattern.first_match(text) is not None
+
+    def matches(self, line: Line) -> bool:
+        around = self._field.enclosing_text(line) if self._needs_inner_layers else None
+        return (around is None or self._pattern.may_match_within(around)) and super().matches(line)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
-        for found in filter(None, map(self._search, self._field.texts(line))):
-            yield found.group().decode("utf-8", "replace")
+        return filter(None, map(self._pattern.first_match, self._field.texts(line)))
 
     def _in_value(self) -> Required:
-        start = _PLAIN_START.match(self._pattern)
-        # A repetition after a group of flags or an empty quotation applies to the character before.
-        is_simple = not any(part in self._pattern for part in ("|", "(?", "\\Q"))
-        return [[start[1]]] if start and is_simple else ()
+        return self._pattern.literals()
 
 
 class Not:
