@@ -7,10 +7,12 @@ from itertools import repeat
 
 from millstream.record import BatchHeader
 from millstream_server.logs.queries.scanning.candidates import BatchRecords, batch_records
+from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.frames import Frames
-from millstream_server.logs.queries.scanning.source import Block, Decode, Selection
+from millstream_server.logs.queries.scanning.source import Block, Candidate, Decode, Selection
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import RECORDS_AT
+from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.payloads import uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
@@ -89,7 +91,7 @@ class BatchSource:
         start, end = frames.starts[group[0]], frames.ends[group[-1]]
         positions = None
         if not compressed.issuperset(group):
-            positions = selection.prefilter.positions_in(frames.view[start:end])
+            positions = compiled(selection.query)[1].positions_in(frames.view[start:end])
         if positions is None:
             return zip(reversed(group) if selection.backwards else group, repeat(None))
         found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
@@ -103,12 +105,12 @@ class BatchSource:
     ) -> Block | None:
         by_append = has_append_time(header, self._log_append_time)
         newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
-        if newest_ms < selection.since_ms or not self._has_lines(header):
+        if newest_ms < selection.times_ms.start or not self._has_lines(header):
             return None
         frames = self._frames
         if header.codec:
             payload = memoryview(uncompressed(frames.batch(index), header))
-            positions = selection.prefilter.positions_in(payload)
+            positions = compiled(selection.query)[1].positions_in(payload)
         else:
             start = frames.starts[index] + header.payload_start
             start += RECORDS_AT if header.is_kafka else 0
@@ -118,17 +120,22 @@ class BatchSource:
             return None
         records = batch_records(payload, header)
         self._current = index, records
-        return Block(
-            header.base_offset,
-            header.base_timestamp_ms,
-            newest_ms,
-            by_append,
-            header.leader_epoch,
-            header.record_count,
-            records.candidates(selection.offsets, positions, backwards=selection.backwards),
-        )
+        found = records.candidates(selection.offsets, positions, backwards=selection.backwards)
+        return Block(header.record_count, _placed(found, header, selection.offsets, by_append))
 
     def _has_lines(self, header: BatchHeader) -> bool:
         if header.is_control or not header.record_count:
             return False
         return self._aborted is None or self._aborted.transaction_of(header) is None
+
+
+def _placed(
+    records: Iterator[Fields], header: BatchHeader, offsets: range, by_append: bool
+) -> Iterator[Candidate]:
+    """Resolve the deltas of a batch's records. No record sorts after the header's timestamp."""
+    base_offset, base_ms, epoch = header.base_offset, header.base_timestamp_ms, header.leader_epoch
+    newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
+    for fields in records:
+        if (offset := base_offset + fields[1]) in offsets:
+            time_ms = newest_ms if by_append else base_ms + fields[0]
+            yield time_ms if time_ms < newest_ms else newest_ms, time_ms, offset, epoch, fields

@@ -85,8 +85,8 @@ class Probes:
 
     def _lines(self, source: RecordSource, query: str) -> Iterator[Line]:
         """Yield the candidates of a query that are in the time range, while work is left."""
-        selection = Selection(self._offsets, self._times_ms.start, compiled(query)[1], False)
-        for sort_ms, fields in candidates_in(source, selection):
+        selection = Selection(self._offsets, self._times_ms, query, False)
+        for sort_ms, _, _, _, fields in candidates_in(source.blocks(selection)):
             if sort_ms in self._times_ms:
                 self._work_left -= _PARSING_WORK + len(fields[3] or b"")
                 yield Line(self._request.topic, *fields[2:])

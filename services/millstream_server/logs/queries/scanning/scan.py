@@ -83,7 +83,8 @@ class _Scan:
     def run(self) -> pb.SearchSpanResponse:
         response, source = self._response, self._source
         response.searched_bytes = source.size_bytes(range(source.block_count))
-        selection = Selection(self._offsets, self._since_ms, self._prefilter, self._backwards)
+        times_ms = range(self._since_ms, self._until_ms)
+        selection = Selection(self._offsets, times_ms, self._request.query, self._backwards)
         for index, decode in source.blocks(selection):
             stop = None
             try:
@@ -123,9 +124,9 @@ class _Scan:
             self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
         ):
             offsets = range(tied[0].start_offset, tied[-1].end_offset)
-            selection = Selection(offsets, time_ms, compiled(digits_of(time_ms))[1], True)
+            selection = Selection(offsets, range(time_ms, time_ms + 1), digits_of(time_ms), True)
             try:
-                for sort_ms, fields in candidates_in(self._source, selection):
+                for sort_ms, _, _, _, fields in candidates_in(self._source.blocks(selection)):
                     if self._is_late() or (sort_ms == time_ms and nanos_of(fields[3], time_ms)):
                         return
             except ValueError:  # The scan of this batch will report the error.
@@ -137,16 +138,12 @@ class _Scan:
         """Scan a block. If the scan must stop within it, return the offset at which the scanned
         part borders on the rest."""
         query, results, probes = self._query, self._results, self._probes
-        offsets, topic, backwards = self._offsets, self._topic, self._backwards
-        base_offset, base_ms, newest_ms, by_append, leader_epoch, record_count, candidates = block
+        topic, backwards = self._topic, self._backwards
         needs_lines = query is not None or results.needs_lines
         excludes = self._prefilter.excludes
-        examined_min = record_count // _LATE_SCANS_PER_BLOCK
-        for examined, fields in enumerate(candidates):
-            offset = base_offset + fields[1]
-            time_ms = newest_ms if by_append else base_ms + fields[0]
-            sort_ms = time_ms if time_ms < newest_ms else newest_ms
-            if offset not in offsets or not self._since_ms <= sort_ms < self._until_ms:
+        examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
+        for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
+            if not self._since_ms <= sort_ms < self._until_ms:
                 continue
             line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
             if line is not None and line.is_too_deep:
@@ -156,7 +153,7 @@ class _Scan:
                     f"more than {DEPTH_MAX:,} levels deep"
                 )
             if query is None or (line is not None and query.matches(line)):
-                results.add(sort_ms, time_ms, offset, leader_epoch, fields, line)
+                results.add(sort_ms, time_ms, offset, epoch, fields, line)
                 if probes.pending and line is not None:
                     probes.try_on(line)
             if results.is_full or (examined >= examined_min and self._is_late()):

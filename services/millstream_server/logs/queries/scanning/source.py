@@ -4,35 +4,32 @@ A source decodes records, and skips those that it can exclude cheaply. The scan 
 others are hits, so the results do not depend on the source.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Protocol
 
-from millstream_server.logs.queries.scanning.needles import Prefilter
 from millstream_server.storage.batches.kafka_records import Fields
+
+#: The timestamp by which a record sorts, its own timestamp, its offset, its leader epoch, and its
+#: content. The deltas in ``Fields`` have no meaning here.
+Candidate = tuple[int, int, int, int, Fields]
 
 
 class Selection(NamedTuple):
     """The records that a scan needs, and its direction."""
 
     offsets: range
-    since_ms: int
-    prefilter: Prefilter
+    times_ms: range
+    query: str
     backwards: bool
 
 
 class Block(NamedTuple):
-    """Consecutive records of one leader epoch that are decoded together, such as a batch."""
+    """Consecutive records that are decoded together, such as a batch."""
 
-    #: The offsets and timestamps of the records are relative to these two.
-    base_offset: int
-    base_timestamp_ms: int
-    #: No record sorts after this timestamp. With ``has_append_time``, all records have it.
-    newest_ms: int
-    has_append_time: bool
-    leader_epoch: int
     record_count: int
-    #: The records that may be hits, in the direction of the scan. Iterating may raise ValueError.
-    candidates: Iterator[Fields]
+    #: The records at the selected offsets that may be hits, in the direction of the scan. Iterating
+    #: may raise ValueError.
+    candidates: Iterator[Candidate]
 
 
 # Returns None if the block has no hits after all. Raises ValueError if it cannot be decoded.
@@ -62,11 +59,8 @@ class RecordSource(Protocol):
         offsets sorts, in the direction of the scan. Returns None if it is not known in time."""
 
 
-def candidates_in(source: RecordSource, selection: Selection) -> Iterator[tuple[int, Fields]]:
-    """Yield each candidate with the timestamp by which it sorts. Raises ValueError."""
-    for _, decode in source.blocks(selection):
+def candidates_in(blocks: Iterable[tuple[int, Decode]]) -> Iterator[Candidate]:
+    """Yield the candidates of some blocks. Raises ValueError."""
+    for _, decode in blocks:
         if (block := decode()) is not None:
-            for fields in block.candidates:
-                if block.base_offset + fields[1] in selection.offsets:
-                    own_ms = min(block.base_timestamp_ms + fields[0], block.newest_ms)
-                    yield block.newest_ms if block.has_append_time else own_ms, fields
+            yield from block.candidates
