@@ -19,6 +19,8 @@ from millstream_server.logs.index.windows import (
 )
 from millstream_server.logs.line.folding import FOLDS_TO_ASCII
 
+# About half of the bits are then set, and an ID of eight characters passes in 1.5 % of the row
+# groups that lack it. Bitmaps that are a sixth smaller double this share. Readers accept any size.
 _BITS_PER_HASH = 1.5
 # Random text such as Base64 has a new window at every byte. Its bitmap fills up instead of growing.
 _BITS_PER_TEXT_BYTE_MAX = 1

@@ -26,6 +26,8 @@ _GAP = b'"\0"'
 _ESCAPE_STARTS = (b"\\u", b"\\/")
 _COLOUR_STARTS = (b"\x1b", b"#033")
 _COLOUR = re.compile(COLOUR.pattern.encode())
+# A pattern that begins with a literal is found many times faster.
+_USUAL_COLOUR = re.compile(_COLOUR.pattern.replace(rb"(?:\x1b|#033)", rb"\x1b"))
 _LITERAL_BACKSLASH = re.compile(rb"\\(?![/bfnrt]|u[0-9a-fA-F]{4})")
 _BYTES_KEY = b'"' + BYTES_KEY.encode()
 # The group has the numbers of an array. Without it, the value may be an array in disguise.
@@ -69,11 +71,16 @@ def _without_colours(data: bytes) -> bytes:
     if not (fragments := _fragments_with(data, _COLOUR_STARTS)):
         return b""
     # Invalid bytes on both sides of a code must not become a character.
-    plain = _COLOUR.sub(b"", b'"'.join(fragments).decode("utf-8", "replace").encode())
-    if any(start in plain for start in _COLOUR_STARTS) and _COLOUR.search(plain):
+    joined = b'"'.join(fragments).decode("utf-8", "replace").encode()
+    plain = _colours_for(joined).sub(b"", joined)
+    if _colours_for(plain).search(plain):
         # A code was inside another. A parser may remove the outer codes from any part of the text.
         raise UncertainTextError
     return _changed(fragments, plain.split(b'"'))
+
+
+def _colours_for(data: bytes) -> re.Pattern[bytes]:
+    return _COLOUR if stringzilla.contains(data, b"#033") else _USUAL_COLOUR
 
 
 def _arrays(data: bytes) -> Iterator[bytes]:

@@ -12,7 +12,6 @@ from millstream_server.logs.index.windows import (
     bits_in_slice,
     folded,
     hashes_of,
-    only_ascii,
     windows_in,
 )
 
@@ -51,18 +50,16 @@ class TextLookup:
     its raw bytes or after decoding."""
 
     def __init__(self, required: Iterable[Iterable[str]]) -> None:
-        self._windows = [
-            [windows_in(folded(text.encode("utf-8", "replace"))) for text in texts]
-            for texts in required
-        ]
+        self._required = list(map(list, required))
 
     @cached_property
     def _plan(self) -> _Plan:
-        return _plan_for(self._windows)
+        return _plan_for(self._required, "utf-8")
 
     @cached_property
     def _ascii_plan(self) -> _Plan:
-        return _plan_for([list(map(only_ascii, texts)) for texts in self._windows])
+        """Uses only the windows that are the same in every version of Unicode."""
+        return _plan_for(self._required, "ascii")
 
     def candidates(self, index: SearchIndex, groups: Iterable[int]) -> list[int]:
         """Return those of the row groups that may have a match, in the same order. Raises
@@ -83,9 +80,13 @@ class TextLookup:
         return remaining
 
 
-def _plan_for(required: list[list[Windows]]) -> _Plan:
+def _plan_for(required: list[list[str]], encoding: str) -> _Plan:
     """Omit the sets with a text that has no window, and is thus possible everywhere."""
-    return [list(map(_rounds_for, texts)) for texts in required if texts and all(map(len, texts))]
+    sets = [
+        [windows_in(folded(text.encode(encoding, "replace"))) for text in texts]
+        for texts in required
+    ]
+    return [list(map(_rounds_for, texts)) for texts in sets if texts and all(map(len, texts))]
 
 
 def _rounds_for(windows: Windows) -> list[_Round]:

@@ -13,28 +13,34 @@ from numpy.typing import NDArray
 from millstream_server.logs.index.layout import STRIPES
 from millstream_server.logs.line.folding import fold
 
-WINDOW_BYTES = 6
-#: Each window is in the upper six bytes of a number.
-Windows = NDArray[np.uint64]
+#: A fingerprint of each window. Its lowest bit is set if the window has no digit.
+Windows = NDArray[np.uint32]
 
+_WINDOW_BYTES = 6
 # No window has a character that JSON must escape, so wrapping a line in JSON keeps its windows.
 # The question mark also stands for invalid UTF-8 and for lone surrogates.
 _SEPARATORS = bytes(range(0x20)) + b'"\\?'
-_NORMALIZED = bytes(0 if byte in _SEPARATORS else byte for byte in range(256)).lower()
-_IS_DIGIT = bytes(byte in b"0123456789" for byte in range(256))
-_NOT_ASCII = np.uint64(0x8080_8080_8080_8080)
-_GOLDEN_RATIO = np.uint64(0x9E37_79B9_7F4A_7C15)
-_MIXER = np.uint64(0xBF58_476D_1CE4_E5B9)
-# The arrays for a piece, and the table of recent windows, fit into a processor's cache.
+# A separator becomes zero, and only digits have the highest bit. Some bytes share a code, which can
+# only add candidates.
+_CODES = bytes(
+    0 if byte in _SEPARATORS else byte | 0x80 if byte in b"0123456789" else max(1, byte & 0x7F)
+    for byte in bytes(range(256)).lower()
+)
+_DIGIT_BITS = np.uint64(0x8080_8080_8080)
+# Windows are read as eight bytes. A factor that ends in 16 zero bits drops the last two of them.
+_FINGERPRINT_FACTOR = np.uint64(0x9E37_79B9_7F4B_0000)
+# IDs and numbers account for most distinct windows, so more bits for words cost little space.
+_FACTORS = (0x85EB_CA6B, 0xC2B2_AE35)
+_WORD_FACTORS = (0x27D4_EB2F, 0x1656_67B1)
+# The arrays for a piece of this size fit into a processor's cache.
 _PIECE_BYTES = 1 << 16
-_RECENT_BITS = 15
 
 
 class Hashes(NamedTuple):
     """The bits of some windows, for a bitmap of any size."""
 
     stripes: NDArray[np.int64]
-    #: The position of each bit in its slice, as a fraction of 2**24.
+    #: The position of each bit in its slice, as a fraction of 2**32.
     fractions: NDArray[np.int64]
 
 
@@ -45,79 +51,54 @@ def folded(data: bytes) -> bytes:
 
 def windows_in(data: bytes) -> Windows:
     """Return the windows of ASCII or folded data, in order."""
-    if len(data) < WINDOW_BYTES:
-        return np.empty(0, np.uint64)
-    padded = stringzilla.translate(data + b"\0\0", _NORMALIZED)
-    is_text = np.frombuffer(padded, np.uint8, len(data)) != 0
+    if len(data) < _WINDOW_BYTES:
+        return np.empty(0, np.uint32)
+    codes = stringzilla.translate(data + b"\0\0", _CODES)
+    is_text = np.frombuffer(codes, np.uint8, len(data)) != 0
     is_pair = is_text[:-1] & is_text[1:]
     is_window = is_pair[:-4] & is_pair[2:-2] & is_pair[4:]
-    windows: Windows = np.ndarray(len(is_window), "<u8", padded, strides=(1,))[is_window]
-    windows <<= 16
+    numbers: NDArray[np.uint64] = np.ndarray(len(is_window), "<u8", codes, strides=(1,))[is_window]
+    is_word = (numbers & _DIGIT_BITS) == 0
+    numbers *= _FINGERPRINT_FACTOR
+    numbers >>= 33
+    windows = numbers.astype(np.uint32)
+    windows <<= 1
+    windows |= is_word
     return windows
 
 
 def distinct_windows(data: bytes) -> Windows:
     """Return each window of ASCII or folded data once."""
-    # Most windows of a log repeat recent ones, and dropping those is cheaper than sorting them.
-    recent = np.zeros(1 << _RECENT_BITS, np.uint64)
-    pieces = [np.zeros(1, np.uint64)]
+    windows, count = np.empty(len(data), np.uint32), 0
     for start in range(0, len(data), _PIECE_BYTES):
-        windows = windows_in(data[start : start + _PIECE_BYTES + WINDOW_BYTES - 1])
-        windows = windows[recent.take(_slots(windows), mode="wrap") != windows]
-        recent[_slots(windows)] = windows
-        pieces.append(windows)
-    windows = np.concatenate(pieces)
+        piece = windows_in(data[start : start + _PIECE_BYTES + _WINDOW_BYTES - 1])
+        windows[count : count + len(piece)] = piece
+        count += len(piece)
+    # This is several times faster than numpy.unique, which uses a hash table.
+    windows = windows[:count]
     windows.sort()
-    distinct: Windows = windows[1:][windows[1:] != windows[:-1]]
-    return distinct
-
-
-def only_ascii(windows: Windows) -> Windows:
-    """Return the windows that do not depend on the version of Unicode."""
-    selected: Windows = windows[windows & _NOT_ASCII == 0]
-    return selected
+    return np.concatenate([windows[:1], windows[1:].compress(windows[1:] != windows[:-1])])
 
 
 def hashes_of(windows: Windows) -> Hashes:
-    """Return two bits for each window that has a digit, and four for any other.
-
-    IDs and numbers account for most distinct windows, so more bits for words cost little space.
-    """
-    first = _mixed(windows >> 16)
-    stripes = (first >> 48).view(np.int64) & (STRIPES - 1)
-    is_word = _lack_digits(windows)
-    hashes = np.concatenate([first, _mixed(first[is_word])]).view(np.int64)
-    fractions = np.concatenate([hashes, hashes >> 24])
-    fractions &= 0xFF_FFFF
-    return Hashes(np.concatenate([stripes, stripes[is_word]] * 2), fractions)
+    """Return two bits for each window that has a digit, and four for any other."""
+    stripes, fractions = [], []
+    for selected, factors in ((windows, _FACTORS), (windows[windows & 1 == 1], _WORD_FACTORS)):
+        mixed = selected ^ (selected >> 15)
+        stripes += [selected // (2**32 // STRIPES)] * len(factors)
+        fractions += [mixed * factor for factor in factors]
+    return Hashes(
+        np.concatenate(stripes, dtype=np.int64), np.concatenate(fractions, dtype=np.int64)
+    )
 
 
 def count_hashes(windows: Windows) -> int:
     """Return the number of bits that ``hashes_of`` returns."""
-    return 2 * (len(windows) + int(np.count_nonzero(_lack_digits(windows))))
+    return len(_FACTORS) * len(windows) + len(_WORD_FACTORS) * int(np.count_nonzero(windows & 1))
 
 
 def bits_in_slice(
     fractions: NDArray[np.int64], slice_bytes: int | NDArray[np.int64]
 ) -> NDArray[np.int64]:
     """Return the positions of bits in a slice. Bit 0 is the lowest bit of the first byte."""
-    return (fractions * (8 * slice_bytes)) >> 24
-
-
-def _lack_digits(windows: Windows) -> NDArray[np.bool_]:
-    digits = np.frombuffer(stringzilla.translate(windows.tobytes(), _IS_DIGIT), np.uint64)
-    return ~digits.astype(np.bool_)
-
-
-def _slots(windows: Windows) -> NDArray[np.int64]:
-    slots = windows * _GOLDEN_RATIO
-    slots >>= 64 - _RECENT_BITS
-    return slots.view(np.int64)
-
-
-def _mixed(numbers: NDArray[np.uint64]) -> NDArray[np.uint64]:
-    mixed = numbers * _GOLDEN_RATIO
-    mixed ^= mixed >> 32
-    mixed *= _MIXER
-    mixed ^= mixed >> 32
-    return mixed
+    return (fractions * (8 * slice_bytes)) >> 32

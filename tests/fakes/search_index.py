@@ -1,0 +1,34 @@
+"""Builds search indexes in memory."""
+
+from millstream_server.logs.index.bitmaps import build_bitmap
+from millstream_server.logs.index.layout import RowGroup
+from millstream_server.logs.index.reader import SearchIndex
+from millstream_server.logs.index.writer import encode_index
+
+IDENTITY = b"the Parquet file"
+
+
+class Ranges:
+    """A file that counts the bytes that are read."""
+
+    def __init__(self, data):
+        self._data = bytes(data)
+        self.read_bytes = 0
+
+    def read(self, position, length):
+        self.read_bytes += length
+        return self._data[position : position + length]
+
+
+def row_group(number):
+    return RowGroup(10 * number, 10 * number + 10, 7, 4000, -number, 2**62 + number)
+
+
+def encoded(groups, sections=None, identity=IDENTITY):
+    """Return the index file for row groups, each of which is a list of texts."""
+    bitmaps = [(row_group(number), build_bitmap(texts)) for number, texts in enumerate(groups)]
+    return encode_index(identity, bitmaps, sections or {})
+
+
+def opened(data):
+    return SearchIndex(Ranges(data), IDENTITY)
