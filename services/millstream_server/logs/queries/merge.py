@@ -21,8 +21,8 @@ from typing import NamedTuple
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fine_time import NANOS_PER_MS
 from millstream_server.logs.queries.position import HitPosition, PartitionRange
-from millstream_server.logs.queries.scanning.fine_time import NANOS_PER_MS
 
 # Time in nanoseconds, index of the range and offset. All are negated if the newest hits come first.
 _Rank = tuple[float, int, int]

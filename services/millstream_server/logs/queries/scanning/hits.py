@@ -7,8 +7,8 @@ from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line, without_surrogates
+from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.fine_time import nanos_of
 from millstream_server.storage.batches.kafka_records import Fields
 from millstream_server.storage.batches.plain_records import plain_record
 

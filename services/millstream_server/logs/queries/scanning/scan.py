@@ -12,10 +12,10 @@ from millstream.record import CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
+from millstream_server.logs.line.fine_time import digits_of, nanos_of
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Counts
-from millstream_server.logs.queries.scanning.fine_time import digits_of, nanos_of
 from millstream_server.logs.queries.scanning.hits import Hits
 from millstream_server.logs.queries.scanning.probes import Probes
 from millstream_server.logs.queries.scanning.source import (
