@@ -186,9 +186,9 @@ class Field:
         self._names_and_keys = [(name, _first_keys(name)) for name in self.names]
         #: An object without any of these keys lacks the field.
         self.keys = {key for _, keys in self._names_and_keys for key in keys}
-        self._headers = {name.removeprefix(_HEADERS) for name in self.names}
+        self.header_names = {name.removeprefix(_HEADERS) for name in self.names}
         if name == _EXCEPTION:
-            self._headers.remove(STACK_KEY)
+            self.header_names.remove(STACK_KEY)
         self._headers_beside_value = (name.removeprefix(_HEADERS),)
         self._marks = {mark for names, mark in _FIELDS_AND_MARKS if name in names}
 
@@ -201,6 +201,16 @@ class Field:
     def is_in_record(self) -> bool:
         """True if the field's values are part of the stored record."""
         return self.name != _TOPIC
+
+    @property
+    def is_only_found_by_name(self) -> bool:
+        """True if all values come from members, pairs and headers with one of the field's names."""
+        return self.name not in (_KEY, MESSAGE, _TOPIC, _EXCEPTION)
+
+    @property
+    def is_in_formats(self) -> bool:
+        """True if some format has the field without spelling its name."""
+        return bool(self._marks)
 
     @property
     def stored_names(self) -> Sequence[str]:
@@ -238,7 +248,7 @@ class Field:
         found: list[Located] = []
         if self.name == _KEY and line.key is not None:
             found.append((_decoded(line.key), ()))
-        wanted = self._headers_beside_value if has_own_value else self._headers
+        wanted = self._headers_beside_value if has_own_value else self.header_names
         for header, value in line.headers:
             if header in wanted and value is not None:
                 found.append((_decoded(value), ()))
@@ -246,23 +256,25 @@ class Field:
 
     def locate_in_pairs(self, line: Line) -> list[Located]:
         """Return the field's values among the pairs in the line's text."""
-        if not self._may_be_named_in(line):
+        if not self.may_be_named_in(line.free_text):
             return []
         pairs, readings = line.pairs()
         return self.locate_in(pairs) or self.locate_in(readings)
 
-    def _may_be_named_in(self, line: Line) -> bool:
-        """False if neither a pair nor JSON within the line's text can have the field."""
-        text = line.free_text
+    def may_be_named_in(self, text: str) -> bool:
+        """False if neither a pair nor JSON within a line's free text can have the field."""
         if "=" not in text and "{" not in text:
             return False
-        return _hides_values(text) or any(map(text.__contains__, self._last_parts))
+        for part in self._last_parts:
+            if part in text:
+                return True
+        return _hides_values(text)
 
     def _locate(self, line: Line, *, every_reading: bool) -> list[Located]:
         if self.name == _TOPIC:
             return [(line.topic, ())]
         found = self.locate_in(own) if (own := line.own_fields) else []
-        is_named = self._may_be_named_in(line)
+        is_named = self.may_be_named_in(line.free_text)
         # Most texts cannot add a value, and need not be parsed.
         if is_named or (line.json and not own) or (self._marks and not _has_value(found)):
             for layer in by_precedence(line.layers)[bool(own) :]:

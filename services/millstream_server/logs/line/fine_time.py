@@ -16,7 +16,7 @@ _TIMESTAMPS_MS = range(222 * 10**12)
 def nanos_of(value: bytes | None, timestamp_ms: int) -> int:
     """Return the nanoseconds by which a line's time is later than its record's timestamp. A time
     outside that millisecond gives zero, so lines that were stamped on arrival keep their order."""
-    if not value or not _finer_digits(timestamp_ms % 1000).search(value):
+    if not value or not finer_digits(timestamp_ms % 1000).search(value):
         return 0
     if timestamp_ms not in _TIMESTAMPS_MS:
         return 0
@@ -33,5 +33,6 @@ def digits_of(timestamp_ms: int) -> str:
 
 
 @cache
-def _finer_digits(milliseconds: int) -> re.Pattern[bytes]:
+def finer_digits(milliseconds: int) -> re.Pattern[bytes]:
+    """Return a pattern that every line with a finer time in this part of a second contains."""
     return re.compile(digits_of(milliseconds).encode() + rb"\.?[0-9]")

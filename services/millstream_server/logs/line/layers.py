@@ -15,7 +15,13 @@ from millstream_server.logs.line.formats.level_names import RANKS
 from millstream_server.logs.line.formats.pairs import parse_logfmt, parse_pairs
 from millstream_server.logs.line.formats.rows import Format, JsonFormat, TextFormat
 from millstream_server.logs.line.formats.stack_traces import stack_trace_in
-from millstream_server.logs.line.formats.table import ALIASES, JSON_FORMATS, TEXT_FORMATS
+from millstream_server.logs.line.formats.table import (
+    ALIASES,
+    JSON_FORMATS,
+    TEXT_FORMAT_PART,
+    TEXT_FORMAT_START,
+    TEXT_FORMATS,
+)
 from millstream_server.logs.line.formats.text import visible_text
 
 #: Text within more layers than this is searched for words and pairs only.
@@ -27,10 +33,14 @@ BYTES_KEY = "MESSAGE"
 JSON = Format(name="json", title="JSON", samples=())
 #: A text that consists of pairs, of which one is its message.
 LOGFMT = Format(name="logfmt", title="logfmt", samples=())
-_MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
-_KEYED_ROWS = [
+#: The keys that may hold the message of an object.
+MESSAGE_KEYS = (MESSAGE, *ALIASES[MESSAGE])
+#: The JSON formats whose keys change how an object is read, with their first key and all keys.
+KEYED_ROWS = [
     (row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper or row.lifted
 ]
+_FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
+_FORMAT_PART = re.compile(TEXT_FORMAT_PART, re.ASCII).search
 _CODES = {row.name: row.codes for row in TEXT_FORMATS if row.codes}
 
 
@@ -57,6 +67,8 @@ def unwrap(text: str) -> Layer | None:
 
 def recognize(text: str) -> Layer | None:
     """Return the outermost layer of a text, or None if it has no known format."""
+    if not ("=" in text or "{" in text or _FORMAT_PART(text) or _FORMAT_START(text)):
+        return None
     return _json_layer(text) or _logfmt_layer(text) or _text_layer(text, only_wrappers=False)
 
 
@@ -102,7 +114,7 @@ def _may_hold(outer: Layer, wrapper: Layer) -> bool:
 
 def object_layer(fields: dict[str, Any]) -> Layer:
     """Return the layer for the members of a JSON object."""
-    for key, keys, row in _KEYED_ROWS:
+    for key, keys, row in KEYED_ROWS:
         if key in fields and fields.keys() >= keys:
             if row.lifted:
                 return _lifted_layer(row, fields) or _with_message(JSON, fields)
@@ -144,7 +156,7 @@ def _lifted_layer(row: JsonFormat, fields: dict[str, Any]) -> Layer | None:
 
 
 def _with_message(row: Format, fields: dict[str, Any]) -> Layer:
-    for key in _MESSAGE_KEYS:
+    for key in MESSAGE_KEYS:
         if type(message := fields.get(key)) is str:
             return Layer(row, fields, message, key)
     return Layer(row, fields)

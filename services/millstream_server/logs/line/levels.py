@@ -12,6 +12,7 @@ from millstream_server.logs.line.layers import JSON, Layer, by_precedence
 
 __all__ = [
     "CODED_LEVELS",
+    "DEFAULT_LEVEL_KEYS",
     "LEVEL",
     "LEVELS",
     "Sign",
@@ -31,6 +32,8 @@ CODED_LEVELS = {
     for key, levels in row.numbers.items()
 }
 _DEFAULTS = [(row, RANKS[row.default_level]) for row in JSON_FORMATS if row.default_level]
+#: The keys that give a line a level if it names none.
+DEFAULT_LEVEL_KEYS = [key for row, _ in _DEFAULTS for key in row.keys]
 
 
 class Sign(NamedTuple):

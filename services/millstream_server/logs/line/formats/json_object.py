@@ -41,9 +41,11 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return fields if len(fields) == len(pairs) else gathered(pairs)
 
 
-_COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
+#: The escapes that need the exact decoder.
+COLON_OR_ESCAPE = re.compile(r"\\u00(?:3[aA]|1[bB])")
 _FAST = msgspec.json.Decoder(float_hook=Number).decode
-_encode = msgspec.json.Encoder(enc_hook=lambda number: 0).encode
+#: Encodes decoded JSON well enough to count its colons.
+encode_colons = msgspec.json.Encoder(enc_hook=lambda number: 0).encode
 _EXACT = json.JSONDecoder(
     parse_int=Number,
     parse_float=Number,
@@ -63,10 +65,10 @@ def parse_object(text: str) -> dict[str, Any] | None:
         fields = _FAST(text)
         # msgspec keeps only the last value of a repeated key. The result then lacks a colon, which
         # only an escaped colon could make up for.
-        is_exact = _encode(fields).count(b":") == text.count(":")
+        is_exact = encode_colons(fields).count(b":") == text.count(":")
     except (ValueError, RecursionError):
         is_exact = False
-    has_escapes = "\\" in text and _COLON_OR_ESCAPE.search(text)
+    has_escapes = "\\" in text and COLON_OR_ESCAPE.search(text)
     if not is_exact or has_escapes:
         try:
             fields = decode_json(_EXACT, text)

@@ -6,6 +6,7 @@ it, or a time in another notation. A count cannot list all of these, so it has a
 
 from collections.abc import Iterator
 
+from millstream_server.logs.columns.cells import Readings, Table, Verdict
 from millstream_server.logs.line.fields import Field, Line, without_surrogates
 from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
 from millstream_server.logs.queries.language.requirements import Required
@@ -30,6 +31,11 @@ def labels_of(field: Field, line: Line) -> list[str]:
     return [_label(text) for text in {digest(text): text for text in texts}.values()]
 
 
+def label_of(cell: Readings) -> str:
+    """Return the only result of ``labels_of`` for a line with this cell."""
+    return _label(cell.value or "")
+
+
 def condition_for(field: Field, label: str) -> str:
     """Return the term that finds exactly the lines that count under a label."""
     sign = "=" if field.is_level and rank_of(label) is not None else "==="
@@ -47,6 +53,9 @@ class InGroup:
 
     def matches(self, line: Line) -> bool:
         return self._digest in map(digest, labels_of(self._field, line))
+
+    def decide(self, table: Table) -> Verdict:
+        return table.test(self._field.name, lambda cell: digest(label_of(cell)) == self._digest)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
         return (text for text in self._field.shown_texts(line) if digest(text) == self._digest)

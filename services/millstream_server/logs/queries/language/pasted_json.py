@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from millstream_server.logs.columns.cells import Table, Verdict
 from millstream_server.logs.line.fields import Field, Line, as_text
 from millstream_server.logs.queries.language.terms import Condition, Equals
 
@@ -26,6 +27,10 @@ class HasMember(Equals):
 
     def __init__(self, name: str, value: str) -> None:
         super().__init__(_FieldAtAnyDepth(name), value)
+
+    def decide(self, table: Table) -> Verdict:
+        """Decide nothing, because a column lacks the values at other depths."""
+        return table.undecided()
 
     def conditions(self) -> Iterator[Condition]:
         """Yield nothing, because a matching line need not have a field of this name."""

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import Any
 
+from millstream_server.logs.columns.cells import Table, Verdict
 from millstream_server.logs.line.fields import Field, Line, without_surrogates
 from millstream_server.logs.line.folding import fold, unfolded
 from millstream_server.logs.queries.language.requirements import Required
@@ -46,6 +47,9 @@ class _ScreenText:
 
     def matches(self, line: Line) -> bool:
         return next(self.matched_texts(line), None) is not None
+
+    def decide(self, table: Table) -> Verdict:
+        return table.undecided()
 
     def matched_texts(self, line: Line) -> Iterator[str]:
         texts = self._field.texts(line) if self._field else line.texts()

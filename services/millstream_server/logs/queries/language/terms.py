@@ -1,14 +1,24 @@
 """The terms of a query, and the operators that combine them."""
 
+import operator
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
 from typing import Any, Literal, NamedTuple, Protocol
 
+from millstream_server.logs.columns.cells import Mask, Table, Verdict
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.folding import fold, unfolded
 from millstream_server.logs.line.layers import MESSAGE
-from millstream_server.logs.line.levels import CODED_LEVELS, LEVEL, LEVELS, level_signs, line_rank
+from millstream_server.logs.line.levels import (
+    CODED_LEVELS,
+    LEVEL,
+    LEVELS,
+    level_signs,
+    line_rank,
+    rank_of,
+)
 from millstream_server.logs.queries.language.numbers import number_in, scientific_parts
 from millstream_server.logs.queries.language.patterns import Pattern
 from millstream_server.logs.queries.language.requirements import Clue, LevelNumbers, Mark, Required
@@ -34,6 +44,9 @@ class Term(Protocol):
     def matches(self, line: Line) -> bool:
         """True if the line matches."""
 
+    def decide(self, table: Table) -> Verdict:
+        """Return the results of ``matches``, as far as the cells of a table determine them."""
+
     def matched_texts(self, line: Line) -> Iterator[str]:
         """Yield the pieces of a line that make it match."""
 
@@ -53,6 +66,9 @@ class Words:
     def matches(self, line: Line) -> bool:
         is_in_text = any(_contains(fold(text), self._pieces) for text in line.texts())
         return is_in_text or any(self._matched_labels(line))
+
+    def decide(self, table: Table) -> Verdict:
+        return table.undecided()
 
     def _matched_labels(self, line: Line) -> Iterator[str]:
         return (label for label in line.labels() if [fold(label)] == self._pieces)
@@ -103,6 +119,9 @@ class _ValueTerm(_FieldTerm, ABC):
     def matches(self, line: Line) -> bool:
         return any(map(self._accepts, self._field.texts(line)))
 
+    def decide(self, table: Table) -> Verdict:
+        return table.test(self._field.name, lambda cell: any(map(self._accepts, cell.texts)))
+
     def matched_texts(self, line: Line) -> Iterator[str]:
         return filter(self._accepts, self._field.texts(line))
 
@@ -114,6 +133,9 @@ class Exists(_FieldTerm):
 
     def matches(self, line: Line) -> bool:
         return self._field.exists(line)
+
+    def decide(self, table: Table) -> Verdict:
+        return table.test(self._field.name, lambda cell: cell.exists)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
         return iter(())
@@ -218,6 +240,9 @@ class ComparesLevel(_FieldTerm):
     def matches(self, line: Line) -> bool:
         return line_rank(line, self._field)[0] in self._ranks
 
+    def decide(self, table: Table) -> Verdict:
+        return table.test(self._field.name, lambda cell: rank_of(cell.value or "") in self._ranks)
+
     def matched_texts(self, line: Line) -> Iterator[str]:
         rank, text = line_rank(line, self._field)
         if text and rank in self._ranks:
@@ -265,6 +290,10 @@ class Not:
     def matches(self, line: Line) -> bool:
         return not self._term.matches(line)
 
+    def decide(self, table: Table) -> Verdict:
+        certain, possible = self._term.decide(table)
+        return Verdict(~possible, ~certain)
+
     def matched_texts(self, line: Line) -> Iterator[str]:
         return iter(())
 
@@ -283,12 +312,19 @@ class _Combination:
         for term in self._terms:
             yield from term.conditions()
 
+    def _combined(self, table: Table, combine: Callable[[Mask, Mask], Mask]) -> Verdict:
+        verdicts = (term.decide(table) for term in self._terms)
+        return reduce(lambda left, right: Verdict(*map(combine, left, right)), verdicts)
+
 
 class AllOf(_Combination):
     """``term AND term``"""
 
     def matches(self, line: Line) -> bool:
         return all(term.matches(line) for term in self._terms)
+
+    def decide(self, table: Table) -> Verdict:
+        return self._combined(table, operator.and_)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
         for term in self._terms:
@@ -303,6 +339,9 @@ class AnyOf(_Combination):
 
     def matches(self, line: Line) -> bool:
         return any(term.matches(line) for term in self._terms)
+
+    def decide(self, table: Table) -> Verdict:
+        return self._combined(table, operator.or_)
 
     def matched_texts(self, line: Line) -> Iterator[str]:
         for term in self._terms:

@@ -14,6 +14,15 @@ from millstream_server.storage.batches.kafka_records import Fields
 _VALUES_PER_LINE_MAX = 10_000
 
 
+#: The number of lines for each start of a bucket and combination of labels.
+Groups = Counter[tuple[int | None, tuple[str, ...]]]
+
+
+def bucket_start_ms(time_ms: int, interval_ms: int, origin_ms: int) -> int | None:
+    """Return the start of the bucket for a time, or None in a count without an interval."""
+    return max(-(1 << 63), time_ms - (time_ms - origin_ms) % interval_ms) if interval_ms else None
+
+
 class Counts:
     """The number of hits in each group. The spellings of a value are still separate groups."""
 
@@ -23,7 +32,7 @@ class Counts:
         self._origin_ms = request.count.origin_ms
         self._groups_max = request.hits_max
         self._groups_per_line_max = _VALUES_PER_LINE_MAX // max(1, len(self._fields))
-        self._counts: Counter[tuple[int | None, tuple[str, ...]]] = Counter()
+        self._counts: Groups = Counter()
         self._overlaps: Counter[int] = Counter()
         self._too_large_offset: int | None = None
         self.needs_lines = bool(self._fields)
@@ -33,9 +42,7 @@ class Counts:
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:
         """Count a record that matches, under the timestamp to which a time range applies."""
-        bucket_ms = None
-        if self._interval_ms:
-            bucket_ms = max(-(1 << 63), sort_ms - (sort_ms - self._origin_ms) % self._interval_ms)
+        bucket_ms = bucket_start_ms(sort_ms, self._interval_ms, self._origin_ms)
         if line is None or not self._fields:
             self._counts[bucket_ms, ()] += 1
         else:
@@ -47,6 +54,11 @@ class Counts:
                 self._overlaps[bucket_ms or 0] += groups - 1
             for values in product(*labels):
                 self._counts[bucket_ms, values] += 1
+        self.is_full = len(self._counts) >= self._groups_max
+
+    def add_groups(self, groups: Groups) -> None:
+        """Add lines that were counted by their columns."""
+        self._counts.update(groups)
         self.is_full = len(self._counts) >= self._groups_max
 
     def write(self, response: pb.SearchSpanResponse) -> None:

@@ -1,0 +1,125 @@
+"""Converts columns of cells to the Arrow arrays that a sealed file stores, and back.
+
+Each field has a typed column. One more column has a JSON object with the notes of each row, by
+field, or null if the row has none.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.logs.columns.cells import Cell
+from millstream_server.logs.columns.extraction import Lines, extract
+from millstream_server.logs.columns.notes import (
+    IRREGULAR_NOTE,
+    NO_NOTE,
+    Note,
+    joined_cell,
+    spelled,
+    split_cell,
+)
+from millstream_server.logs.columns.schema import NOTES, Column
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+
+_TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
+# Further cells of a field in a row group become irregular, so that notes do not store ids.
+_NOTES_MAX = 256
+_decode_notes = msgspec.json.Decoder(dict[str, Note]).decode
+
+
+def arrow_fields(columns: Sequence[Column]) -> list[pa.Field]:
+    """Return the part of a file's schema that stores these columns."""
+    fields = [pa.field(column.name, _TYPES[column.kind]) for column in columns]
+    return [*fields, pa.field(NOTES, pa.string())] if columns else []
+
+
+def stored_names(columns: Sequence[Column]) -> list[str]:
+    """Return the names of the arrays that ``from_arrow`` needs."""
+    return [*(column.name for column in columns), NOTES] if columns else []
+
+
+def text_names(columns: Sequence[Column]) -> list[str]:
+    """Return the names of the arrays that are best read as dictionaries."""
+    return [field.name for field in arrow_fields(columns) if field.type == pa.string()]
+
+
+def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
+    """Return an array for each of the ``arrow_fields``."""
+    arrays, noted = [], {}
+    for column in columns:
+        codes, distinct = table.columns[column.field]
+        parts = [split_cell(cell, column.kind) for cell in distinct]
+        arrays.append(pa.array([value for value, _ in parts], _TYPES[column.kind]).take(codes))
+        if any(note is not NO_NOTE for _, note in parts):
+            note_codes, notes = _numbered([IRREGULAR_NOTE, NO_NOTE, *(note for _, note in parts)])
+            note_codes[note_codes >= _NOTES_MAX] = 0
+            noted[column.field] = note_codes[2:].take(codes), notes
+    return [*arrays, _notes_array(table.row_count, noted)] if columns else []
+
+
+def from_arrow(columns: Sequence[Column], stored: pa.Table) -> FieldTable:
+    """Return the cells of any of a file's columns."""
+    if not columns:
+        return FieldTable(stored.num_rows, {})
+    row_notes, texts = _dictionary(stored[NOTES])
+    objects = [_decode_notes(text) if text else {} for text in texts]
+    cells = {}
+    for column in columns:
+        codes, values = _dictionary(stored[column.name])
+        note_codes, notes = _numbered([each.get(column.field, NO_NOTE) for each in objects])
+        distinct: list[Cell]
+        if notes == [NO_NOTE]:
+            distinct = list(map(spelled, values))
+        else:
+            note_codes = note_codes.take(row_notes)
+            groups, rows = group_rows(len(codes), [codes, note_codes])
+            pairs = zip(codes[rows].tolist(), note_codes[rows].tolist(), strict=True)
+            distinct = [joined_cell(values[value], notes[note]) for value, note in pairs]
+            codes = groups
+        cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
+    return FieldTable(stored.num_rows, cells)
+
+
+def converted(
+    old: Sequence[Column], stored: pa.Table, new: Sequence[Column], lines: Callable[[], Lines]
+) -> list[pa.Array]:
+    """Return the arrays of a row group for other columns. Its lines are parsed only for the fields
+    that had no column of the same type."""
+    if list(old) == list(new):
+        return [stored[field.name].cast(field.type).combine_chunks() for field in arrow_fields(new)]
+    kinds = {column.field: column.kind for column in new}
+    kept = [column for column in old if kinds.get(column.field) == column.kind]
+    cells = dict(from_arrow(kept, stored).columns)
+    row_count = stored.num_rows
+    if missing := [field for field in kinds if field not in cells]:
+        row_count, added = extract(missing, lines())
+        cells |= added
+    return to_arrow(new, FieldTable(row_count, cells))
+
+
+def _numbered(notes: Sequence[Note]) -> tuple[Integers, list[Note]]:
+    codes: dict[Note, int] = {}
+    return np.array([codes.setdefault(note, len(codes)) for note in notes]), list(codes)
+
+
+def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]]) -> pa.Array:
+    groups, rows = group_rows(row_count, [codes for codes, _ in noted.values()])
+    objects: list[dict[str, Note]] = [{} for _ in rows]
+    for field, (codes, notes) in noted.items():
+        for members, code in zip(objects, codes[rows].tolist(), strict=True):
+            if notes[code] is not NO_NOTE:
+                members[field] = notes[code]
+    texts = [msgspec.json.encode(members) if members else None for members in objects]
+    return pa.array(texts, pa.string()).take(groups)
+
+
+def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Any]]:
+    """Return a code for each row, and the value of each code. The last value is None."""
+    if chunks.null_count == len(chunks):
+        return np.zeros(len(chunks), np.uint8), [None]
+    array = chunks.dictionary_encode().combine_chunks()
+    values, codes = array.dictionary.to_pylist(), array.indices
+    return (codes.fill_null(len(values)) if codes.null_count else codes).to_numpy(), [*values, None]

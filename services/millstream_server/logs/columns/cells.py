@@ -1,0 +1,91 @@
+"""A *cell* is everything that queries and counts can learn about one field of one line."""
+
+from collections.abc import Callable
+from enum import Enum
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
+
+import msgspec
+
+from millstream_server.logs.line.fields import Field, Line, without_surrogates
+from millstream_server.logs.line.levels import LEVELS, line_rank, rank_of
+
+if TYPE_CHECKING:  # The broker parses queries, and must not import numpy.
+    import numpy as np
+    from numpy.typing import NDArray
+
+Mask: TypeAlias = "NDArray[np.bool_]"
+
+_TEXT_LENGTH_MAX = 256
+_TEXTS_MAX = 8
+
+
+class Readings(msgspec.Struct, frozen=True, array_like=True):
+    """A cell in its general form."""
+
+    #: The value under which the line is counted. For a known level, this is its usual name.
+    value: str | None
+    #: The distinct results of ``Field.texts``, sorted.
+    texts: tuple[str, ...]
+    exists: bool
+
+
+class Irregular(Enum):
+    """The type of ``IRREGULAR``."""
+
+    IRREGULAR = 0
+
+
+#: The line must be parsed, for example because the field is an array or a long text.
+IRREGULAR: Final = Irregular.IRREGULAR
+#: None stands for a missing field, and a text for a field with only this value.
+Cell = str | None | Readings | Irregular
+
+
+class Verdict(NamedTuple):
+    """The entries of a table that certainly match, and those that may. The latter include the
+    former."""
+
+    certain: Mask
+    possible: Mask
+
+
+class Table(Protocol):
+    """Cells on which a query can be evaluated. An entry stands for one line, or for several."""
+
+    def test(self, field: str, accepts: Callable[[Readings], bool]) -> Verdict:
+        """Return the entries whose lines have an accepted cell."""
+
+    def undecided(self) -> Verdict:
+        """Return the verdict that any entry may match."""
+
+
+def cell_of(field: Field, line: Line) -> Cell:
+    """Return the parser's results for a field."""
+    if line.is_too_deep:  # A scan reports such a line when it parses it.
+        return IRREGULAR
+    rank = line_rank(line, field)[0] if field.is_level else None
+    shown = field.shown_texts(line) if rank is None else [LEVELS[rank][0].upper()]
+    texts = set(field.texts(line))
+    if len(shown) > 1 or len(texts) > _TEXTS_MAX or not all(map(fits_cell, texts)):
+        return IRREGULAR
+    # The rank of a cell is that of its value.
+    if field.is_level and rank is None and shown and rank_of(shown[0]) is not None:
+        return IRREGULAR
+    return as_cell(Readings(shown[0] if shown else None, tuple(sorted(texts)), field.exists(line)))
+
+
+def fits_cell(text: str) -> bool:
+    """True if a cell may have this text. A final line break is read differently in some lines."""
+    return len(text) <= _TEXT_LENGTH_MAX and text[-1:] != "\n" and without_surrogates(text) == text
+
+
+def as_readings(cell: str | Readings | None) -> Readings:
+    """Return the general form of a cell."""
+    if cell is None:
+        return Readings(None, (), False)
+    return Readings(cell, (cell,), True) if isinstance(cell, str) else cell
+
+
+def as_cell(readings: Readings) -> Cell:
+    """Return the shortest form of a cell."""
+    return readings.value if readings == as_readings(readings.value) else readings

@@ -1,0 +1,150 @@
+"""Extracts the cells of some fields from many lines.
+
+Looking up each field in each line would take too long. This module collects the inputs of each
+lookup in bulk, and asks the parser about one line for each distinct combination. The rules for
+aliases, wrappers and headers thus remain in the parser alone.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Sequence
+from itertools import repeat
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
+from millstream_server.logs.columns.shapes.objects import Objects
+from millstream_server.logs.columns.shapes.plain_json import plain_objects
+from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers
+from millstream_server.logs.line.fields import ZERO_IDS, Field, Line
+from millstream_server.logs.line.formats.json_object import Number
+
+Headers = Sequence[tuple[str, bytes | None]]
+
+# The decoded objects of this many lines fit into the processor's cache.
+_BLOCK_LINES = 1024
+_SCALARS = {str, int, Number}
+
+
+class Lines(NamedTuple):
+    """The values of some records, and their headers if they have any."""
+
+    values: Sequence[bytes | None]
+    headers: Sequence[Headers] | None
+
+    def line(self, row: int) -> Line:
+        """Return one line, without its topic and key."""
+        return Line("", None, self.values[row], self.headers[row] if self.headers else ())
+
+
+def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = False) -> FieldTable:
+    """Return a column for each of these fields that ``is_only_found_by_name``. With
+    ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells."""
+    row_count = len(lines.values)
+    wanted = [field for field in map(Field, dict.fromkeys(fields)) if field.is_only_found_by_name]
+    header_codes, header_lists = _distinct_headers(lines)
+    builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
+    for start in range(0, row_count, _BLOCK_LINES) if wanted else ():
+        values = [value or b"" for value in lines.values[start : start + _BLOCK_LINES]]
+        objects, doubtful = plain_objects(wanted, values)
+        rows: Sequence[int] = range(start, start + len(values))
+        if doubtful:
+            rows = [row for row in rows if row - start not in doubtful]
+            objects = Objects([objects.objects[row - start] for row in rows])
+        shapes = [Shape(None, rows, [objects])] if rows else []
+        parsed = _ParsedLines(lines)
+        if not only_plain_json:
+            shapes += shapes_of({start + at: parsed[start + at] for at in sorted(doubtful)})
+        for shape in shapes:
+            indexes = np.fromiter(shape.rows, np.intp, len(shape.rows))
+            for builder in builders:
+                builder.add(shape, indexes, parsed.__getitem__)
+    return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
+
+
+def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
+    """Return a code for the headers of each row, and the headers for each code."""
+    if not lines.headers or not any(lines.headers):
+        return np.zeros(len(lines.values), np.intp), [()]
+    codes: dict[Headers, int] = {}
+    row_codes = [codes.setdefault(tuple(headers), len(codes)) for headers in lines.headers]
+    return np.array(row_codes), list(codes)
+
+
+class _ParsedLines(dict[int, Line]):
+    """Parses each row on its first use."""
+
+    def __init__(self, lines: Lines) -> None:
+        self._lines = lines
+
+    def __missing__(self, row: int) -> Line:
+        return self.setdefault(row, self._lines.line(row))
+
+
+class _Results:
+    """The parser's results for lines with the same formats, and inputs of the same origins."""
+
+    def __init__(self) -> None:
+        self.codes: dict[Hashable, int] = {}
+        #: Inputs, with ``...`` in place of their only value, for which the cell is that value.
+        self.verbatim: set[Hashable] = set()
+
+
+class _ColumnBuilder:
+    def __init__(self, field: Field, header_codes: Integers, header_lists: list[Headers]) -> None:
+        self.field = field
+        self._is_level = field.is_level
+        self._zero_id = ZERO_IDS.get(field.name)
+        self._header_codes = header_codes
+        own = [
+            tuple([header for header in headers if header[0] in field.header_names])
+            for headers in header_lists
+        ]
+        self._headers = own if any(own) else None
+        self._codes = np.zeros(len(header_codes), np.int32)
+        self._distinct: dict[Cell, int] = {IRREGULAR: 0}
+        self._results: dict[Hashable, _Results] = defaultdict(_Results)
+
+    def cells(self) -> Cells:
+        return Cells(self._codes, list(self._distinct))
+
+    def add(self, shape: Shape, rows: Integers, line_at: Callable[[int], Line]) -> None:
+        """Fill the rows of a shape."""
+        inputs = shape.inputs(self.field)
+        results = self._results[shape.formats, *(origin for origin, _ in inputs)]
+        columns = [values for _, values in inputs]
+        if self._headers:
+            columns.append(list(map(self._headers.__getitem__, self._header_codes[rows].tolist())))
+        # Without any inputs, the first line stands for all.
+        columns = columns or [[None]]
+        keys = columns[0] if len(columns) == 1 else list(zip(*columns, strict=True))
+        known, distinct = results.codes, self._distinct
+        codes = np.fromiter(map(known.get, keys, repeat(-1)), np.int32, len(keys))
+        if unknown := np.flatnonzero(codes < 0).tolist():
+            new_keys = list(map(keys.__getitem__, unknown))
+            for key, index in dict(zip(new_keys, unknown, strict=True)).items():
+                text, pattern = self._only_value(key, len(columns))
+                cell: Cell = text
+                if text is None or pattern not in results.verbatim:
+                    cell = cell_of(self.field, line_at(shape.rows[index]))
+                    if text is not None and cell == text:
+                        results.verbatim.add(pattern)
+                known[key] = distinct.setdefault(cell, len(distinct))
+            codes[unknown] = list(map(known.__getitem__, new_keys))
+        self._codes[rows] = codes
+
+    def _only_value(self, key: Any, input_count: int) -> tuple[str | None, Hashable]:
+        """Return the only value among a line's inputs, if the parser treats it like any other
+        value, and the inputs with ``...`` in its place."""
+        pattern: Hashable = ...
+        if input_count == 1:
+            text = str(key) if type(key) in _SCALARS else None
+        else:
+            texts = {str(value) for value in key if type(value) in _SCALARS}
+            has_header = self._headers and key[-1]
+            text = texts.pop() if len(texts) == 1 and not has_header else None
+            pattern = tuple([... if type(value) in _SCALARS else value for value in key])
+        if text is None or self._is_level or text == self._zero_id or not fits_cell(text):
+            return None, None
+        return text, pattern

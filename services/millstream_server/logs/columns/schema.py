@@ -1,0 +1,73 @@
+"""The field columns of a sealed file, and their names in Parquet."""
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from itertools import islice
+from typing import Literal
+from zlib import crc32
+
+import msgspec
+
+Kind = Literal["text", "integer", "float"]
+
+COLUMNS_MAX = 24
+#: Every file has a text column for these fields.
+STANDARD_FIELDS = ("level", "service", "host")
+#: The column for the parts of cells that the other columns cannot hold.
+NOTES = "field_notes"
+
+
+class Column(msgspec.Struct, frozen=True):
+    """The column of one field."""
+
+    #: The name in queries.
+    field: str
+    #: The name in Parquet.
+    name: str
+    kind: Kind
+
+
+def columns_for(kinds: Mapping[str, Kind], reserved: Collection[str]) -> list[Column]:
+    """Return columns for the standard fields, and for the first of these fields that fit.
+
+    SQL engines ignore the case of names, and read a dot as a path. A name therefore has only
+    lower-case letters, digits and underscores, and differs from the ``reserved`` names.
+    """
+    others = (field for field in kinds if field not in STANDARD_FIELDS)
+    chosen = islice(others, COLUMNS_MAX - len(STANDARD_FIELDS))
+    reserved = {NOTES, *map(str.lower, reserved)}
+    columns: dict[str, Column] = {}
+    # A field whose name is already safe keeps it.
+    for field in (*STANDARD_FIELDS, *sorted(chosen, key=lambda name: (_safe(name) != name, name))):
+        name = _safe(field)
+        if name in reserved or not name[:1].isalpha():
+            name = f"field_{name}"
+        while name in columns or name in reserved:
+            name += f"_{crc32(field.encode()):08x}"
+        columns[name] = Column(field, name, "text" if field in STANDARD_FIELDS else kinds[field])
+    return list(columns.values())
+
+
+def merged_columns(
+    files: Sequence[tuple[Sequence[Column], int]], reserved: Collection[str]
+) -> list[Column]:
+    """Return the columns for a merge of files, given the columns and the row count of each.
+
+    A column remains if a quarter of the rows have it, because the other rows must be parsed again
+    to fill it. It gets the narrowest type that includes the types in all files.
+    """
+    rows: Counter[str] = Counter()
+    kinds: dict[str, list[Kind]] = defaultdict(list)
+    for columns, row_count in files:
+        for column in columns:
+            rows[column.field] += row_count
+            kinds[column.field].append(column.kind)
+    total = sum(row_count for _, row_count in files)
+    kept = [field for field, row_count in rows.most_common() if 4 * row_count >= total]
+    width = ("integer", "float", "text").index
+    return columns_for({field: max(kinds[field], key=width) for field in kept}, reserved)
+
+
+def _safe(field: str) -> str:
+    return re.sub("[^a-z0-9_]+", "_", field.lower()).strip("_")

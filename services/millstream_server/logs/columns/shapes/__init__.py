@@ -1,0 +1,1 @@
+"""Finds the lines for which the parser must give the same result."""

@@ -1,0 +1,79 @@
+"""Reads the same members from many objects, without running Python code for each object."""
+
+from collections.abc import Hashable, Iterator, Sequence
+from functools import cached_property
+from itertools import repeat
+from typing import Any
+
+from millstream_server.logs.line.fields import NESTED, Fields
+from millstream_server.logs.line.formats.json_object import Number
+from millstream_server.logs.line.layers import MESSAGE
+
+#: The keys that lead to a member, and an *input* for each object. Inputs are equal only if the
+#: parser cannot tell the members apart. Only texts and numbers stand for themselves.
+Place = tuple[tuple[str, ...], Sequence[Hashable]]
+
+_MISSING, _OBJECT, _EMPTY_ARRAY = object(), object(), object()
+_UNCHANGED = {str, int, Number, type(None), type(_MISSING)}
+_NO_FIELDS: Fields = {}
+
+
+class Objects:
+    """One object from each of some lines."""
+
+    def __init__(self, objects: Sequence[Fields], path: tuple[str, ...] = ()) -> None:
+        self.objects = objects
+        self._path = path
+        self._members: dict[str, tuple[list[Any], set[type]]] = {}
+        self._inner: dict[str, Objects] = {}
+
+    @cached_property
+    def keys(self) -> set[str]:
+        """The keys that any of the objects has."""
+        return set().union(*self.objects)
+
+    def places(self, names: Sequence[str]) -> Iterator[Place]:
+        """Yield every place at which ``Field.locate_in`` may find one of these names."""
+        yield from self._places(names)
+        for key in (*NESTED, MESSAGE):
+            if key in self.keys:
+                yield from self._places_within(key, names)
+
+    def inputs(self, key: str) -> Sequence[Hashable]:
+        """Return the input for one member of each object."""
+        values, types = self._member(key)
+        return values if types <= _UNCHANGED else list(map(_input, values))
+
+    def _places(self, names: Sequence[str]) -> Iterator[Place]:
+        for name in names:
+            if name in self.keys:
+                yield (*self._path, name), self.inputs(name)
+            dot = -1
+            while (dot := name.find(".", dot + 1)) >= 0:
+                if name[:dot] in self.keys:
+                    yield from self._places_within(name[:dot], [name[dot + 1 :]])
+
+    def _places_within(self, key: str, names: Sequence[str]) -> Iterator[Place]:
+        values, types = self._member(key)
+        path = (*self._path, key)
+        if any(issubclass(each, list) for each in types):
+            yield path, [_input(value) if isinstance(value, list) else _MISSING for value in values]
+        if dict in types:
+            if key not in self._inner:
+                inner = [value if type(value) is dict else _NO_FIELDS for value in values]
+                self._inner[key] = Objects(inner, path)
+            yield from self._inner[key]._places(names)
+
+    def _member(self, key: str) -> tuple[list[Any], set[type]]:
+        if key not in self._members:
+            values = list(map(dict.get, self.objects, repeat(key), repeat(_MISSING)))
+            self._members[key] = values, set(map(type, values))
+        return self._members[key]
+
+
+def _input(value: object) -> Hashable:
+    if type(value) is bool:  # True would equal 1.
+        return (value,)
+    if isinstance(value, list):  # An array equals no other input, so its line is always parsed.
+        return object() if value else _EMPTY_ARRAY
+    return _OBJECT if type(value) is dict else value

@@ -1,0 +1,101 @@
+"""Counts lines by their columns or summaries, with the same results as ``Counts.add``. No I/O."""
+
+from collections import Counter
+
+import numpy as np
+
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.columns.cells import IRREGULAR, Mask, as_readings
+from millstream_server.logs.columns.summaries import CountSummaries
+from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.queries.language.groups import label_of
+from millstream_server.logs.queries.language.terms import Term
+from millstream_server.logs.queries.scanning.counts import Groups, bucket_start_ms
+
+
+def count_rows(
+    table: FieldTable,
+    wanted: Mask,
+    sort_ms: Integers | None,
+    query: Term | None,
+    count: SearchCounting,
+) -> tuple[Groups, Mask]:
+    """Count the wanted rows that match. Also returns the rows that were left out because their
+    lines must be parsed. Only a count with an interval needs ``sort_ms``."""
+    countable, possible = _countable(table, wanted, query, count)
+    return _groups(table, countable, sort_ms, None, count), possible & ~countable
+
+
+def count_summaries(
+    summaries: CountSummaries,
+    wanted: Mask,
+    query: Term | None,
+    count: SearchCounting,
+    times_ms: range,
+) -> tuple[Groups, Mask]:
+    """Count the matching lines of those wanted row groups whose summaries suffice. Also returns
+    these row groups."""
+    first_ms, last_ms, row_groups = summaries.first_ms, summaries.last_ms, summaries.row_groups
+    overlaps = (last_ms >= times_ms.start) & (first_ms < times_ms.stop)
+    countable, possible = _countable(summaries.table, overlaps, query, count)
+    countable &= (first_ms >= times_ms.start) & (last_ms < times_ms.stop)
+    if count.interval_ms:
+        countable &= _buckets(first_ms, count) == _buckets(last_ms, count)
+    done = wanted.copy()
+    done[row_groups[possible & ~countable]] = False
+    countable &= done[row_groups]
+    return _groups(summaries.table, countable, first_ms, summaries.counts, count), done
+
+
+def _countable(
+    table: FieldTable, wanted: Mask, query: Term | None, count: SearchCounting
+) -> tuple[Mask, Mask]:
+    """Return the wanted rows that match and whose labels are known, and those that may match."""
+    certain, possible = (wanted, wanted) if query is None else query.decide(table)
+    countable = wanted & certain
+    for field in count.fields:
+        countable &= ~table.cells(field).irregular()
+    return countable, wanted & possible
+
+
+def _groups(
+    table: FieldTable,
+    counted: Mask,
+    sort_ms: Integers | None,
+    weights: Integers | None,
+    count: SearchCounting,
+) -> Groups:
+    rows = np.flatnonzero(counted)
+    columns = [table.cells(field) for field in count.fields]
+    keys = [cells.codes.take(rows) for cells in columns]
+    if count.interval_ms:
+        assert sort_ms is not None
+        keys.append(_buckets(sort_ms.take(rows), count))
+    row_groups, examples = group_rows(len(rows), keys)
+    totals = np.bincount(row_groups, None if weights is None else weights.take(rows)).tolist()
+    examples = rows[examples]
+    times_ms = [0] * len(examples) if sort_ms is None else sort_ms[examples].tolist()
+    labels = [_labels(cells, examples) for cells in columns]
+    interval_ms, origin_ms = count.interval_ms, count.origin_ms
+    groups: Groups = Counter()
+    for total, time_ms, *values in zip(totals, times_ms, *labels, strict=True):
+        groups[bucket_start_ms(time_ms, interval_ms, origin_ms), tuple(values)] += int(total)
+    return groups
+
+
+def _labels(cells: Cells, rows: Integers) -> list[str]:
+    found = cells.at(rows)
+    labels: dict[object, str] = {
+        cell: label_of(as_readings(cell)) for cell in set(found) if cell is not IRREGULAR
+    }
+    return [labels[cell] for cell in found]
+
+
+def _buckets(times_ms: Integers, count: SearchCounting) -> Integers:
+    """Return a number for the bucket of each time. Subtracting the origin could overflow."""
+    if count.interval_ms > np.iinfo(np.int64).max:
+        return ((times_ms.astype(object) - count.origin_ms) // count.interval_ms).astype(np.int64)
+    buckets = times_ms // count.interval_ms
+    if shift_ms := count.origin_ms % count.interval_ms:
+        buckets -= times_ms - buckets * count.interval_ms < shift_ms
+    return buckets
