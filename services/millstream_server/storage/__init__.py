@@ -4,10 +4,11 @@ The layers, from the bottom up:
 
 - ``model``: settings, errors, and the rules for producer state, leader epochs and retention.
 - ``batches``: decoding, converting and merging the records of stored batches.
+- ``sealed``: the outlines of sealed segments, and the jobs that write and read their Parquet files.
 - ``segment``: one segment file with its offset index and time index.
 - ``checkpoints``: the small files that hold offsets, epochs, producer snapshots and markers.
 - ``compaction``: rewriting rolled segments so that each key keeps only its newest record.
-- ``log``: one partition's log, with appends, reads, retention, truncation and recovery.
+- ``log``: one partition's log, with appends, reads, retention, sealing, truncation and recovery.
 - ``directory.py``: all logs of a node. ``writer.py`` runs their writes as group commits.
 
 A broker uses the package like this::

@@ -6,6 +6,7 @@
     log-points  log-epochs                                the offsets and leader epochs of all logs
     <topic id, hex>-<partition>/                          one log
         <name>.log .index .timeindex                      its segments, see ``segment/names.py``
+        <name>.outline .parquet .search                   in place of a sealed segment's .log
         <offset>.producers  mark  compacted               its checkpoints
     <topic id, hex>-<partition>.<n>.deleted/              a deleted log that awaits removal
 """
@@ -93,7 +94,7 @@ class LogDirectory:
     ) -> None:
         """Create the object without touching the disk.
 
-        ``random`` generates the directory id, and is a ``SystemRandom`` in production. ``run_all``
+        ``random`` generates unique ids, and is a ``SystemRandom`` in production. ``run_all``
         runs work on several logs, possibly in parallel. Raises ValueError for an invalid config.
         """
         self.run_all = run_all
@@ -144,6 +145,7 @@ class LogDirectory:
             self.retention_due,
             config.recovery_point_bytes,
             self._require_format,
+            random,
         )
         # Guards format upgrades. In page-cache mode the event loop writes too.
         self._format_lock = Lock()
@@ -428,6 +430,7 @@ class LogDirectory:
                 self._epochs.get(name),
                 clean=False,
                 truncate_corrupt=True,
+                corrupt_path=old.failure.path if isinstance(old.failure, LogDamagedError) else "",
             ).run()
         except OSError as error:
             raise self.health.error_for("truncating a corrupt log", error) from error

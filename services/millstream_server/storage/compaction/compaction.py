@@ -52,6 +52,8 @@ class Replacement(Struct, frozen=True):
     generation: int
     # The offset after the last marker that the new segment lacks, or 0 if it has all of them.
     markers_end: int = 0
+    # The temporary path and the final path of each other file of a sealed segment.
+    companions: tuple[tuple[str, str], ...] = ()
 
 
 class CompactionPlan(Struct, frozen=True):

@@ -28,6 +28,7 @@ from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
 from millstream_server.storage.log.log_reader import LogReader
 from millstream_server.storage.log.log_retention import LogRetention
+from millstream_server.storage.log.log_sealer import LogSealer
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.recent import BatchesByOffset, join_recent
@@ -74,6 +75,7 @@ class Log(LogFiles):
         self._search = TimestampSearch(self)
         self._cleaner = LogCleaner(self, times, state.compacted)
         self._retention = LogRetention(self, self.writer, self._cleaner, times)
+        self.sealer = LogSealer(self, self.writer, self._cleaner, times)
         self._truncation = LogTruncation(self, self._cleaner, times)
         # The offset that the next staged record will get. Used on the event loop.
         self.end_offset, producers = self.written_state()
@@ -106,6 +108,12 @@ class Log(LogFiles):
     def size_bytes(self) -> int:
         """The total size of the segment files."""
         return self.segments.size_bytes
+
+    @property
+    def record_bytes(self) -> int:
+        """The approximate size of the batches that readers receive. It exceeds ``size_bytes`` if
+        segments are sealed."""
+        return self.segments.record_bytes
 
     @property
     def reserved_bytes(self) -> int:
@@ -434,7 +442,7 @@ class Log(LogFiles):
         return self._cleaner.step(compaction)
 
     def replace_segments(self, done: Replacement) -> bool:
-        """Durably swap in a compacted segment, on the writer thread. Returns False if the old
+        """Durably swap in a rewritten segment, on the writer thread. Returns False if the old
         segments have changed in the meantime. The compaction cannot continue in that case."""
         return self._cleaner.replace_segments(done)
 

@@ -3,7 +3,9 @@
 The ``compaction`` package does the rewriting itself.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
+from threading import Lock
 
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
     NOT_COMPACTED,
@@ -11,7 +13,7 @@ from millstream_server.storage.checkpoints.compaction_checkpoint import (
     remove_compacted,
     write_compacted,
 )
-from millstream_server.storage.checkpoints.folder_checkpoints import COMPACTED_FORMAT
+from millstream_server.storage.checkpoints.folder_checkpoints import COMPACTED_FORMAT, SEALED_FORMAT
 from millstream_server.storage.compaction.compaction import (
     Compaction,
     CompactionPlan,
@@ -40,6 +42,8 @@ class LogCleaner:
     ) -> None:
         self._files = files
         self._times = times
+        # Keeps ``discard`` from removing the files of a swap that is in progress.
+        self._swap_lock = Lock()
         # How far the log is compacted.
         self.checkpoint = checkpoint
 
@@ -51,6 +55,8 @@ class LogCleaner:
         rolled, segments, is_overdue = files.segments.all[:-1], [], False
         for number, segment in enumerate(rolled):
             if segment.tail.next_offset > min(end_offset, files.recovery_point):
+                break
+            if segment.name.is_sealed:  # ``LogSealer`` unseals these, oldest first.
                 break
             try:
                 if config.compaction_lag_ms:
@@ -120,13 +126,35 @@ class LogCleaner:
                 raise LogChangedError("records were deleted during the compaction") from None
 
     def replace_segments(self, done: Replacement) -> bool:
-        """Durably swap in a compacted or trimmed segment. Returns False if the old segments have
-        changed in the meantime."""
+        """Durably swap in a rewritten segment. Returns False if the old segments have changed in
+        the meantime, or if the new one was discarded."""
+        with self._swap_lock:
+            return self._swap(done)
+
+    def discard(self, temporary_paths: Iterable[str]) -> None:
+        """Remove the files of a rewrite, unless they have been swapped in. Any thread except the
+        event loop may call this."""
+        with self._swap_lock:
+            self._remove(temporary_paths)
+
+    def _remove(self, paths: Iterable[str]) -> None:
+        files = self._files.directory.files
+        for path in paths:
+            with suppress(OSError):  # The next start removes the file.
+                if files.exists(path):
+                    files.remove(path)
+
+    def _swap(self, done: Replacement) -> bool:
         files, directory = self._files, self._files.directory
         files.check()
         path = done.segment.store.path
+        temporary_paths = [done.temporary_path, *(source for source, _ in done.companions)]
         try:
-            if done.segment.name.is_compacted:
+            if not all(map(directory.files.exists, temporary_paths)):
+                return False
+            if done.segment.name.is_sealed:
+                directory.require_format(SEALED_FORMAT)
+            elif done.segment.name.is_compacted:
                 directory.require_format(COMPACTED_FORMAT)
             directory.offsets.save()  # Recovery must not begin in the middle of a merged batch.
             if done.generation == files.generation:
@@ -140,12 +168,11 @@ class LogCleaner:
             files.check_not_gone()
             # After the rename, the new segment is part of the log, but may not be durable.
             if directory.files.exists(path):
-                raise directory.health.fail("renaming a compacted segment", error) from error
-            raise files.error_for("swapping in a compacted segment", error) from error
+                raise directory.health.fail("renaming a rewritten segment", error) from error
+            self._remove(target for _, target in done.companions)
+            raise files.error_for("swapping in a rewritten segment", error) from error
         finally:
-            with suppress(OSError):  # The next start removes the file.
-                if directory.files.exists(done.temporary_path):
-                    directory.files.remove(done.temporary_path)
+            self._remove(temporary_paths)
         return False
 
     def _forget_markers(self, end_offset: int) -> None:

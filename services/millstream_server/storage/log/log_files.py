@@ -5,6 +5,7 @@ Crash safety depends on the order of the file system steps in this package.
 """
 
 from collections.abc import Callable
+from random import Random
 from threading import Lock
 
 from msgspec import Struct
@@ -55,6 +56,8 @@ class DirectoryParts(Struct, frozen=True):
     recovery_point_bytes: int
     # Called with a format version before a log stores data in that format. Raises StorageError.
     require_format: Callable[[int], None]
+    # Generates the ids of sealed segments.
+    random: Random
 
 
 class LogState(Struct, frozen=True):
@@ -153,10 +156,12 @@ class LogFiles:
         """Take the log offline. If it is already offline, the first error is kept."""
         self.failure = self.failure or error
 
-    def fail_as_corrupt(self, segment: Segment, offset: int, text: str) -> LogDamagedError:
+    def fail_as_corrupt(
+        self, segment: Segment, offset: int, text: str, path: str = ""
+    ) -> LogDamagedError:
         """Take the log offline because synced data is corrupt, and return the error to raise. No
-        file is changed (invariant 34)."""
-        path = segment.store.path
+        file is changed (invariant 34). ``path`` defaults to the segment's file of batches."""
+        path = path or segment.store.path
         error = LogDamagedError(f"{path} is corrupt: {text}", offset=offset, path=path)
         self.fail(error)
         return error

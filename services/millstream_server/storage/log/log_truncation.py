@@ -26,7 +26,7 @@ class LogTruncation:
         Returns the new log end offset."""
         files = self._files
         if offset < files.written_end_offset:
-            self._truncate(offset)
+            self._truncate(self._before_reopened_transactions(offset))
         try:
             files.directory.offsets.save()  # If no record is left, the start offset changed too.
         except OSError as error:
@@ -36,6 +36,27 @@ class LogTruncation:
         if history.truncate_end(end):  # This is needed even if no record was removed (KAFKA-10706).
             files.save_epochs(history)
         return end
+
+    def _before_reopened_transactions(self, offset: int) -> int:
+        """Lower a truncation's offset to the start of each sealed transaction whose marker it would
+        remove. Sealing has applied the transaction's outcome to its records, and after an unclean
+        election the new leader may end it differently."""
+        files, segments = self._files, self._files.segments
+        if offset <= files.local_start_offset:
+            return offset
+        if not any(segment.name.is_sealed for segment in segments.all):
+            return offset
+        _, written = files.written_state()
+        try:
+            remaining = self._replay_producers(offset).producers
+        except CorruptSegmentError as error:
+            raise files.fail_as_corrupt(segments.holding(offset), offset, str(error)) from error
+        except OSError as error:
+            raise files.error_for("reading a segment", error) from error
+        without_marker = {state.open.start_offset for _, state in written if state.open}
+        starts = {state.open.start_offset for _, state in remaining if state.open} - without_marker
+        sealed = (start for start in starts if segments.holding(start).name.is_sealed)
+        return max(min(sealed, default=offset), files.local_start_offset)
 
     def _truncate(self, offset: int) -> None:
         files, segments = self._files, self._files.segments

@@ -9,6 +9,9 @@ cases:
   shows that this replica had synced beyond E. The log goes offline, and no file is changed.
 - **Torn tail**: in every other case. The tail contains no synced bytes, so it is truncated.
 
+A sealed segment is synced before it gets its name, so it never has a torn tail. Recovery checks
+that its Parquet file exists, but does not read it.
+
 Nothing below the recovery point is scanned, so the cost is proportional to the bytes above it.
 
 A log that is marked as corrupt stays offline. A log that is marked as truncated lost its tail in an
@@ -39,6 +42,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     remove_marker,
 )
 from millstream_server.storage.log.log_files import LogState
+from millstream_server.storage.log.segment_listing import SegmentListing
 from millstream_server.storage.log.segments import SegmentList
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
@@ -54,7 +58,8 @@ from millstream_server.storage.segment.scan import (
     scan_batches,
     walk_headers,
 )
-from millstream_server.storage.segment.segment import LOG_SUFFIX, Segment, Tail
+from millstream_server.storage.segment.sealed_segment import SealedSegment
+from millstream_server.storage.segment.segment import Segment, Tail
 
 _REPORT_BYTES = 8 * 1024 * 1024
 # Older versions stored a log's leader epochs in this file in the log's folder.
@@ -90,6 +95,7 @@ class LogRecovery:
         *,
         clean: bool,
         truncate_corrupt: bool = False,
+        corrupt_path: str = "",
         report: Callable[[int], None] = lambda _: None,
         before_truncate: Callable[[], None] = lambda: None,
     ) -> None:
@@ -98,7 +104,8 @@ class LogRecovery:
         ``offsets`` and ``epochs`` are None if the log is new or its checkpoints were lost.
         ``report`` is called with the number of newly scanned bytes. ``before_truncate`` is called
         before a torn tail is truncated. ``truncate_corrupt`` means that an operator has requested
-        truncation at the first corrupt batch.
+        truncation at the first corrupt batch. ``corrupt_path`` is then the file that took the log
+        offline.
         """
         self._files = files
         self._folder = folder
@@ -106,6 +113,8 @@ class LogRecovery:
         self._offsets = offsets
         self._clean = clean and offsets is not None
         self._truncate_corrupt = truncate_corrupt
+        self._corrupt_name = corrupt_path.rpartition("/")[2]
+        self._listing = SegmentListing(files, folder, ())
         self._report = report
         self._before_truncate = before_truncate
         self._snapshots = ProducerSnapshots(files, folder)
@@ -164,9 +173,8 @@ class LogRecovery:
     # -- loading the files ------------------------------------------------------------------------
     def _load(self) -> None:
         names = self._files.list_directory(self._folder)
-        stems = [name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX)]
-        found = [name for stem in stems if (name := SegmentName.parse(stem)) is not None]
-        segments = self._without_replaced(found)
+        self._listing = SegmentListing(self._files, self._folder, names)
+        segments = self._without_replaced(self._listing.names())
         self._end_offset = self._recovery_point
         if _OLD_EPOCHS_FILE in names:
             self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
@@ -185,7 +193,7 @@ class LogRecovery:
             return
         segments = self._remove_deleted(segments)
         bases = [name.base_offset for name in segments]
-        self._segments = [Segment(self._files, self._folder, name) for name in segments]
+        self._segments = [self._listing.segment(name) for name in segments]
         if self._offsets is None or self._truncate_corrupt:
             self._start_offset = max(self._start_offset, bases[0])
             self._recovery_point = self._end_offset = bases[0]
@@ -197,6 +205,7 @@ class LogRecovery:
         for number, segment in enumerate(self._segments[:first]):
             segment.store.measure()
             segment.tail = Tail(bases[number + 1], segment.store.size)
+        self._check_sealed_files()
         if not (self._clean and self._resume_clean(first)):
             self._clean = False
             self._sync_and_drop_cache(first)
@@ -205,22 +214,28 @@ class LogRecovery:
             if self._end_offset < self._start_offset:
                 self._restart_empty()
 
+    def _check_sealed_files(self) -> None:
+        missing = min(self._listing.missing(self._segments), default=None)
+        if missing is not None and not self._truncate_corrupt:
+            offset = max(missing.offset, self._start_offset)
+            raise self._corruption_found(missing.path, missing.text, offset)
+
     def _without_replaced(self, names: list[SegmentName]) -> list[SegmentName]:
-        """Delete the segments that a compacted segment has replaced, and return the others. A crash
+        """Delete the segments that a rewritten segment has replaced, and return the others. A crash
         either came before they were renamed for deletion, or lost the renames."""
         current, replaced = in_use(names)
         if replaced:
             # The replacement must be durable before the old segments are deleted.
             self._files.sync_directory(self._folder)
         for name in replaced:
-            Segment(self._files, self._folder, name).remove()
+            self._listing.segment(name).remove()
         return current
 
     def _remove_deleted(self, names: list[SegmentName]) -> list[SegmentName]:
         """Delete the segments below the log start offset, and return the others. They were renamed
         for deletion, but a crash lost the renames."""
         while len(names) > 1 and names[1].base_offset <= self._start_offset:
-            Segment(self._files, self._folder, names[0]).remove()
+            self._listing.segment(names[0]).remove()
             names = names[1:]
         return names
 
@@ -358,6 +373,11 @@ class LogRecovery:
                 return
 
     def _scan_segment(self, segment: Segment, file: File, size: int) -> None:
+        if isinstance(segment, SealedSegment) and (
+            self._listing.lacks_parquet_file(segment)
+            or segment.parquet_path == f"{self._folder}/{self._corrupt_name}"
+        ):
+            raise CorruptSegmentError(0, "the Parquet file is missing or corrupt")
         for placed in scan_batches(file, segment.tail.position, size):
             header = placed.header
             if header.base_offset != self._end_offset:
@@ -383,6 +403,8 @@ class LogRecovery:
             self._truncate(number, position)
             return
         invalid, begin = self._segments[number], position
+        if any(segment.name.is_sealed for segment in self._segments[number:]):
+            raise self._corruption_found(invalid.store.path, text)
         for segment in self._segments[number:]:
             with segment.store.writable() as file:
                 for found in find_headers(file, begin, segment.store.size):
@@ -408,7 +430,13 @@ class LogRecovery:
 
     # -- preparing for appends --------------------------------------------------------------------
     def _finish(self) -> None:
+        segments = SegmentList(self._files, self._folder, self._segments)
+        segments.roll_if_sealed()
+        self._segments = list(segments.all)
+        self._listing.remove_orphans(self._segments)
         for segment in self._segments[:-1]:
+            if isinstance(segment, SealedSegment):
+                segment.measure()
             if segment.store.is_open:
                 segment.finish()
                 segment.store.retire()

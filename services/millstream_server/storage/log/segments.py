@@ -14,6 +14,7 @@ from millstream_server.storage.model.health import is_temporary
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
 
 DELETED_SUFFIX = ".deleted"
@@ -41,7 +42,12 @@ class SegmentList:
     @property
     def size_bytes(self) -> int:
         """The total size of the segment files."""
-        return sum(segment.size for segment in self.all)
+        return sum(segment.disk_bytes for segment in self.all)
+
+    @property
+    def record_bytes(self) -> int:
+        """The total size of the batches that readers receive."""
+        return sum(segment.record_bytes for segment in self.all)
 
     def holding(self, offset: int) -> Segment:
         """Return the segment that contains an offset, which must not be below the first base
@@ -145,14 +151,18 @@ class SegmentList:
         return aside
 
     def replace(self, done: Replacement, lock: Lock) -> list[str]:
-        """Replace old segments with a compacted or trimmed one, and return the paths that the
-        caller must delete later. ``lock`` is the lock that appends hold. Raises OSError, and
-        ValueError if the old segments are no longer in the list."""
+        """Replace old segments with a rewritten one, and return the paths that the caller must
+        delete later. ``lock`` is the lock that appends hold. Raises OSError, and ValueError if the
+        old segments are no longer in the list."""
         segments = self.all
         first = segments.index(done.replaced[0])
         end = first + len(done.replaced)
         if segments[first:end] != done.replaced:
             raise ValueError("the segments have changed")
+        for temporary_path, path in done.companions:
+            self._files.rename(temporary_path, path)
+        if done.companions:  # An outline must never be durable without its Parquet file.
+            self._files.sync_directory(self._folder)
         new = done.segment
         self._files.rename(done.temporary_path, new.store.path)
         self._files.sync_directory(self._folder)
@@ -174,6 +184,8 @@ class SegmentList:
         """Remove the batch that contains ``offset`` and all later batches, and sync the files and
         the folder (invariant 15). Raises CorruptSegmentError and OSError."""
         kept = [segment for segment in self.all if segment.base_offset < offset] or [self.all[0]]
+        if kept[-1].name.is_sealed and kept[-1].tail.next_offset == offset:
+            kept.append(self.all[len(kept)])  # Reuse its file, because the disk may be full.
         gone = self.all[len(kept) :]
         self.all = tuple(kept)
         self._remove(gone)
@@ -182,6 +194,22 @@ class SegmentList:
         active.take_plain_name()
         active.store.open_for_writing()
         active.truncate(offset, interval)
+        self.roll_if_sealed()
+
+    def roll_if_sealed(self) -> None:
+        """Durably begin an active segment if a truncation has left a sealed segment at the end.
+        Raises OSError."""
+        *kept, last = self.all
+        if not isinstance(last, SealedSegment):
+            return
+        if last.size:
+            last.take_truncated_name()
+            last.finish()
+            last.store.retire()
+            kept.append(last)
+        else:
+            last.remove()
+        self.all = (*kept, self._create_durably(last.tail.next_offset))
 
     def remove_all(self) -> None:
         """Remove the files of all segments durably, newest first. Raises OSError."""
@@ -197,10 +225,13 @@ class SegmentList:
     def restart(self, offset: int) -> None:
         """Replace all segments with an empty one at an offset. Raises OSError."""
         self.remove_all()
+        self.all = (self._create_durably(offset),)
+
+    def _create_durably(self, offset: int) -> Segment:
         new = Segment(self._files, self._folder, SegmentName(offset))
         new.create()
         self._files.sync_directory(self._folder)
-        self.all = (new,)
+        return new
 
 
 def _base(segment: Segment) -> int:

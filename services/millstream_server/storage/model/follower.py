@@ -16,6 +16,7 @@ from millstream.record import CorruptBatchError, parse_header, verify_batch
 from millstream.record.batch import read_frame
 from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.errors import MalformedAppendError
+from millstream_server.storage.sealed.placeholders import is_placeholder
 
 
 class EpochRun(Struct):
@@ -48,6 +49,8 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
                 raise MalformedAppendError(
                     f"the leader sent epoch {header.leader_epoch} after epoch {epoch}"
                 )
+            if is_placeholder(header):
+                raise MalformedAppendError("the leader sent a placeholder instead of its records")
             if not runs or header.leader_epoch != epoch:
                 epoch = header.leader_epoch
                 runs.append(EpochRun(epoch, []))

@@ -34,6 +34,15 @@ class CorruptSegmentError(Exception):
         self.position = position
 
 
+class UnreadableFileError(CorruptSegmentError):
+    """One of a segment's files is missing, or is corrupt at an unknown position."""
+
+    def __init__(self, path: str, text: str) -> None:
+        super().__init__(0, text)
+        self.args = (text,)
+        self.path = path
+
+
 class PlacedBatch(NamedTuple):
     """A batch header, and the position of its frame in the segment file."""
 

@@ -17,7 +17,7 @@ from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.segment.index_file import CorruptIndexError
-from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.names import OUTLINE_SUFFIX, SegmentName
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import (
@@ -45,6 +45,10 @@ class Tail(Struct, frozen=True, gc=False):
     position: int
 
 
+def _suffix(name: SegmentName) -> str:
+    return OUTLINE_SUFFIX if name.is_sealed else LOG_SUFFIX
+
+
 class Segment:
     """One segment of a log. Positions and sizes are bytes of the segment file."""
 
@@ -55,7 +59,7 @@ class Segment:
         self._files = files
         self._folder = folder
         self._rebuild_lock = Lock()
-        self.store = Store(files, stem + LOG_SUFFIX)
+        self.store = Store(files, stem + _suffix(name))
         self.offset_index = OffsetIndex(files, stem + INDEX_SUFFIX, base_offset)
         self.time_index = TimeIndex(files, stem + TIME_INDEX_SUFFIX, base_offset)
         self.tail = Tail(base_offset, 0)
@@ -69,13 +73,23 @@ class Segment:
         self._indexed_position = 0
 
     @property
-    def paths(self) -> tuple[str, str, str]:
+    def paths(self) -> tuple[str, ...]:
         """The paths of the segment's files, starting with the log file."""
         return self.store.path, self.offset_index.path, self.time_index.path
 
     @property
     def size(self) -> int:
         """The size in bytes of the complete frames that readers may see."""
+        return self.tail.position
+
+    @property
+    def disk_bytes(self) -> int:
+        """The size that counts for retention."""
+        return self.tail.position
+
+    @property
+    def record_bytes(self) -> int:
+        """The size of the batches that readers receive."""
         return self.tail.position
 
     def create(self) -> None:
@@ -98,9 +112,11 @@ class Segment:
         Its compacted name would make recovery discard later segments that begin below the end
         offset in that name. Raises OSError.
         """
-        if not self.name.is_compacted:
-            return
-        self.name = SegmentName(self.base_offset)
+        if self.name.is_compacted:
+            self._rename(SegmentName(self.base_offset))
+
+    def _rename(self, name: SegmentName) -> None:
+        self.name = name
         stem = f"{self._folder}/{self.name.stem}"
         for index, suffix in (
             (self.offset_index, INDEX_SUFFIX),
@@ -108,8 +124,8 @@ class Segment:
         ):
             index.clear()  # The index is rebuilt when it is needed.
             index.path = stem + suffix
-        self._files.rename(self.store.path, stem + LOG_SUFFIX)
-        self.store.path = stem + LOG_SUFFIX
+        self._files.rename(self.store.path, stem + _suffix(name))
+        self.store.path = stem + _suffix(name)
         self._files.sync_directory(self._folder)
 
     # -- writing -----------------------------------------------------------------------------

@@ -1,0 +1,164 @@
+"""Decides which segments of a log are rewritten next, for sealing.
+
+Segments are sealed while they are small, so that few records are unsealed, and are merged later.
+Consecutive sealed segments that fit into one file form a *group*. A group is merged as a whole when
+no more segments can join it, so the records of a busy log are merged once.
+
+A quiet log takes days to complete a group. Parts of its last group are merged earlier, but only if
+the result is at least three times as large as each source. Both the number of files and the number
+of times that a record is rewritten are then logarithmic in the size of the group.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum
+from itertools import groupby, pairwise
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from millstream_server.storage.model.config import LogConfig
+
+_MIB = 1024 * 1024
+_GROWTH_MIN = 3
+_SOURCES_MIN = 4
+# Appends wait while the files of the replaced segments are renamed.
+_SOURCES_MAX = 64
+
+
+class SealPolicy(Struct, frozen=True):
+    """The broker's settings for sealing one log."""
+
+    # If False, the existing sealed segments are maintained, but no others are sealed.
+    seals: bool = True
+    # The size at which a busy log's active segment is rolled. Segments with less than half of this
+    # size compress poorly, and are merged early.
+    small_bytes: int = 8 * _MIB
+    # The limit for the records of segments that are combined into one file.
+    file_bytes: int = 256 * _MIB
+    # The limit for the disk space of a merged segment. Trimming it needs as much free space.
+    disk_bytes: int = 64 * _MIB
+    # A log is quiet after this time without appends. It is also the minimum time between two trims.
+    quiet_ms: int = 15_000
+    # Segments whose columns come from an older version of the line parser are refreshed.
+    parser_version: int = 0
+
+
+class RewriteKind(IntEnum):
+    """The reason for a rewrite. Lower values are more urgent."""
+
+    # Removes the records that were deleted or truncated from a sealed segment's files.
+    TRIM = 1
+    # Turns a sealed segment into a plain one, which compaction can read.
+    UNSEAL = 2
+    SEAL = 3
+    MERGE = 4
+    # Derives the search index and the field columns again.
+    REFRESH = 5
+
+
+class SettledSegment(NamedTuple):
+    """A rolled segment below the last stable offset and the recovery point."""
+
+    base_offset: int
+    is_sealed: bool
+    record_bytes: int
+    disk_bytes: int
+    first_append_ms: int
+    last_append_ms: int
+    needs_trim: bool = False
+    needs_refresh: bool = False
+
+
+class Choice(NamedTuple):
+    """Consecutive segments that are due to be rewritten as one."""
+
+    kind: RewriteKind
+    segments: Sequence[SettledSegment]
+
+
+def choose_rewrite(
+    segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
+) -> Choice | None:
+    """Return the most urgent rewrite, or None if none is due. ``now_ms`` is wall-clock time."""
+    return next(_due(segments, config, policy, now_ms), None)
+
+
+def _due(
+    segments: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
+) -> Iterator[Choice]:
+    sealed = [segment for segment in segments if segment.is_sealed]
+    yield from (Choice(RewriteKind.TRIM, [segment]) for segment in sealed if segment.needs_trim)
+    if config.compacted:
+        yield from (Choice(RewriteKind.UNSEAL, [segment]) for segment in sealed)
+        return
+    groups = list(_groups(segments, config, policy))
+    # Complete groups come first, or a log that always has a backlog would never be merged.
+    for group, following in pairwise(groups):
+        is_complete = following[0].is_sealed or not policy.seals
+        if group[0].is_sealed and len(group) > 1 and is_complete:
+            yield Choice(RewriteKind.MERGE, group)
+    if policy.seals:
+        yield from (Choice(RewriteKind.SEAL, group) for group in groups if not group[0].is_sealed)
+    if groups and groups[-1][0].is_sealed:
+        for sources in _early_merges(groups[-1], config, policy, now_ms):
+            yield Choice(RewriteKind.MERGE, sources)
+    for segment in reversed(sealed):  # The newest records are searched most.
+        if segment.needs_refresh:
+            yield Choice(RewriteKind.REFRESH, [segment])
+
+
+def _groups(
+    segments: Iterable[SettledSegment], config: LogConfig, policy: SealPolicy
+) -> Iterator[list[SettledSegment]]:
+    """Divide the segments into groups that fit into one file. Retention deletes whole segments, so
+    segment.bytes and segment.ms apply too. A segment that has half of the maximum size stays alone,
+    because rewriting it would gain little."""
+    group: list[SettledSegment] = []
+    record_bytes = disk_bytes = 0
+    follows_large = False
+    for segment in segments:
+        disk_bytes_max = config.segment_bytes
+        if segment.is_sealed:
+            disk_bytes_max = min(disk_bytes_max, policy.disk_bytes)
+        is_large = segment.is_sealed and (
+            2 * segment.record_bytes > policy.file_bytes or 2 * segment.disk_bytes > disk_bytes_max
+        )
+        if group and (
+            is_large
+            or follows_large
+            or len(group) == _SOURCES_MAX
+            or segment.is_sealed != group[0].is_sealed
+            or record_bytes + segment.record_bytes > policy.file_bytes
+            or disk_bytes + segment.disk_bytes > disk_bytes_max
+            or abs(segment.last_append_ms - group[0].first_append_ms) >= config.segment_ms
+        ):
+            yield group
+            group, record_bytes, disk_bytes = [], 0, 0
+        group.append(segment)
+        record_bytes += segment.record_bytes
+        disk_bytes += segment.disk_bytes
+        follows_large = is_large
+    if group:
+        yield group
+
+
+def _early_merges(
+    group: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
+) -> Iterator[Sequence[SettledSegment]]:
+    """Yield the parts of the last group that are worth merging now."""
+    if len(group) > 1 and now_ms - group[0].first_append_ms >= config.segment_ms:
+        yield group
+    if now_ms - group[-1].last_append_ms >= policy.quiet_ms:
+        yield from _balanced_parts(group)
+    for is_small, run in groupby(group, lambda part: 2 * part.record_bytes < policy.small_bytes):
+        if is_small:
+            yield from _balanced_parts(list(run))
+
+
+def _balanced_parts(run: Sequence[SettledSegment]) -> Iterator[Sequence[SettledSegment]]:
+    """Yield the parts of a run in which no segment dominates, the oldest and longest first."""
+    sizes = [segment.record_bytes for segment in run]
+    for first in range(len(run)):
+        for end in range(len(run), first + _SOURCES_MIN - 1, -1):
+            if sum(sizes[first:end]) >= _GROWTH_MIN * max(sizes[first:end]):
+                yield run[first:end]
