@@ -11,6 +11,7 @@ from millstream.record import (
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch
+from tests.fakes.filling import filled
 from tests.fakes.storage import Appender
 
 # (offset, key, value)
@@ -42,7 +43,7 @@ def rows_of(log: Log, start: int | None = None) -> list[Row]:
     """Return the records that a consumer reads from offset ``start``."""
     rows: list[Row] = []
     offset = begin = log.start_offset if start is None else start
-    while data := log.read(offset, 5_000, log.written_end_offset, verified=True):
+    while data := filled(log, log.read, offset, 5_000, log.written_end_offset, verified=True):
         for frame in iterate_frames(data):
             batch = data[frame.batch_start : frame.end]
             header = parse_header(batch)

@@ -13,6 +13,7 @@ from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.config import DirectoryConfig, LogConfig
 from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
+from tests.fakes.filling import filled
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_files import MemoryFiles
 
@@ -173,7 +174,7 @@ class Appender:
         """(base offset, producer's bytes) of every batch, read as a consumer would."""
         out: list[tuple[int, bytes]] = []
         offset = self.log.start_offset
-        while data := self.log.read(offset, 100_000, self.log.written_end_offset):
+        while data := filled(self.log, self.log.read, offset, 100_000, self.log.written_end_offset):
             for frame in iterate_frames(data):
                 header = parse_header(data, frame.batch_start, frame.end)
                 out.append((header.base_offset, data[frame.batch_start + 42 : frame.end]))

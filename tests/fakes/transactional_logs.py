@@ -10,6 +10,7 @@ from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.follower import take_frames
 from millstream_server.storage.model.markers import Marker, is_marker, marker_batch, read_marker
 from tests.fakes.compacting import Keyed, Row, rows_of
+from tests.fakes.filling import filled
 from tests.fakes.kafka_batches import Sent, changed, kafka_batch
 from tests.fakes.storage import Appender, begin_epoch
 
@@ -52,7 +53,7 @@ def marker(producer_id: int, number: int, *, committed: bool, epoch: int = 0) ->
 def batches_of(log: Log) -> Iterator[tuple[BatchHeader, bytes]]:
     """Yield every batch from the log start offset on."""
     offset = log.start_offset
-    while data := log.read(offset, 50_000, log.written_end_offset, verified=True):
+    while data := filled(log, log.read, offset, 50_000, log.written_end_offset, verified=True):
         for one in iterate_frames(data):
             header = parse_header(data, one.batch_start, one.end)
             yield header, data[one.batch_start : one.end]

@@ -41,6 +41,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
+from millstream_server.storage.log.filled_spans import FilledSpans
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_files import DirectoryParts, LogState
 from millstream_server.storage.log.new_folders import NewFolders
@@ -134,6 +135,7 @@ class LogDirectory:
         # limit.
         self.retention_due: set[LogKey] = set()
         self._new_folders = NewFolders(files, path)
+        self.filled = FilledSpans()
         self._parts = DirectoryParts(
             files,
             self.health,
@@ -142,6 +144,7 @@ class LogDirectory:
             self._new_folders,
             self.trash,
             RecentBatches(config.recent_bytes_max),
+            self.filled,
             self.retention_due,
             config.recovery_point_bytes,
             self._require_format,

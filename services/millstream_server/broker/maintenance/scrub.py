@@ -9,13 +9,18 @@ import asyncio
 
 import structlog
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.byte_rate import ByteRate
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import measure
+from millstream_server.broker.replicas.sealed_checks import verify_sealed
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.sealed_reads import UnfilledError
 from millstream_server.storage.model.errors import LogGoneError, OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 _log = structlog.get_logger()
 # The size of one read. It is small because other readers queue behind it.
@@ -27,7 +32,7 @@ _PAUSE_MS_MIN = 100
 
 class Scrub:
     """Verifies all logs repeatedly, at most once per interval. It runs on the event loop, and its
-    reads run on the read pool."""
+    reads run on the read pool or the sealing worker."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
@@ -55,22 +60,20 @@ class Scrub:
                 await self._go_over(replica, rate)
 
     async def _go_over(self, replica: Replica, rate: ByteRate) -> None:
-        context, log = self._context, replica.log
+        log = replica.log
         offset = log.local_start_offset
         while log.failure is None and offset < log.recovery_point:
-            wait_ms = rate.wait_ms(context.clock.monotonic_ms())
-            if wait_ms:
-                await asyncio.sleep(wait_ms / 1000)
-                continue
             try:
-                run = await self._read(replica, offset)
+                next_offset = await self._verify(log, offset, rate)
+            except UnfilledError:
+                continue  # the segment was sealed meanwhile
             except OffsetOutOfRangeError:
                 if offset >= log.local_start_offset:
                     return  # the log was truncated; the next pass verifies all of it
                 offset = log.local_start_offset  # records were deleted meanwhile
                 continue
-            except LogGoneError:
-                return
+            except (LogGoneError, ServiceError):
+                return  # the log was deleted, or the broker is stopping
             except StorageError as error:
                 _log.warning(
                     "old records cannot be verified",
@@ -80,17 +83,30 @@ class Scrub:
                 )
                 replica.note_failure(error)
                 return
-            if run.next_offset <= offset:
+            if next_offset <= offset:
                 return
-            rate.take(len(run.data))
-            context.counters.scrubbed_bytes += len(run.data)
-            offset = run.next_offset
+            offset = next_offset
 
-    async def _read(self, replica: Replica, offset: int) -> Run:
-        log = replica.log
+    async def _verify(self, log: Log, offset: int, rate: ByteRate) -> int:
+        """Verify some batches or a whole sealed segment, and return the offset after them."""
+        segment = log.segments.holding(offset)
+        if isinstance(segment, SealedSegment):
+            async for size in verify_sealed(self._context.rewrites, log, segment):
+                await self._pay(size, rate)
+            # If the segment was replaced meanwhile, the rewrite has verified the rest of it.
+            return segment.tail.next_offset
         end_offset = log.recovery_point
 
         def read() -> Run:
             return measure(log.read(offset, _READ_BYTES, end_offset, verified=True), offset)
 
-        return await run_job(self._context.reads, read)
+        run = await run_job(self._context.reads, read)
+        await self._pay(len(run.data), rate)
+        return run.next_offset
+
+    async def _pay(self, size: int, rate: ByteRate) -> None:
+        """Count verified bytes, and wait until the rate allows more."""
+        self._context.counters.scrubbed_bytes += size
+        rate.take(size)
+        if wait_ms := rate.wait_ms(self._context.clock.monotonic_ms()):
+            await asyncio.sleep(wait_ms / 1000)

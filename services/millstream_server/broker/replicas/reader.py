@@ -8,7 +8,7 @@ does three things for them:
   it hides aborted batches from a gRPC client, and lists their transactions for a Kafka client.
 - It decides where a read runs. Recent records are read on the event loop, the newest from memory.
   Older, *cold* records are read on the thread pool, within the broker's budget for cold reads
-  (``ColdReads``).
+  (``ColdReads``). A read of sealed records may also wait for a worker (``Filling``).
 
 Followers use only the third part, because they read up to the log end offset.
 """
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from millstream.record import CorruptBatchError
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.filling import Filling
 from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
@@ -36,12 +37,15 @@ from millstream_server.broker.replicas.runs import (
     read_run,
     record_ranges,
 )
+from millstream_server.broker.replicas.sealed_checks import verify_sealed
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
+from millstream_server.storage.log.sealed_reads import UnfilledError
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from millstream_server.storage.model.run import Run
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 
 # The stop offset of a client that has none.
 NO_STOP = (1 << 63) - 1
@@ -104,6 +108,7 @@ class Reader:
 
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
+        self._filling = Filling(context)
 
     # How far a client may read
 
@@ -130,7 +135,7 @@ class Reader:
         size."""
         log = replica.log
         records = min(self.end_offset(replica, isolation), stop_offset) - offset
-        return records * log.size_bytes // max(1, log.written_end_offset - log.local_start_offset)
+        return records * log.record_bytes // max(1, log.written_end_offset - log.local_start_offset)
 
     # Offset lookups
 
@@ -157,13 +162,14 @@ class Reader:
     ) -> FoundOffset | None:
         """Find the first record below ``latest_offset`` whose timestamp is at least
         ``timestamp_ms``. Raises ServiceError."""
-        find = partial(replica.log.find_offset, timestamp_ms, latest_offset)
+        find = partial(replica.log.find_offset, timestamp_ms, latest_offset, progress={})
         return await self._look_up(replica, find)
 
     async def find_max_timestamp(self, replica: Replica, latest_offset: int) -> FoundOffset | None:
         """Find the record with the largest timestamp below ``latest_offset``. Raises
         ServiceError."""
-        return await self._look_up(replica, partial(replica.log.find_newest, latest_offset))
+        find = partial(replica.log.find_newest, latest_offset, progress={})
+        return await self._look_up(replica, find)
 
     async def find_append_time(self, replica: Replica, offset: int) -> int | None:
         """Return the append time of the first record from ``offset`` on that is not aborted, or
@@ -237,14 +243,26 @@ class Reader:
         return await self._look_up(replica, locate)
 
     async def verify(self, replica: Replica, offset: int, size_bytes: int) -> None:
-        """Read batches from their file only to verify their checksums. Raises ServiceError."""
+        """Read batches from their file only to verify their checksums. A sealed segment is verified
+        as a whole. Raises ServiceError."""
+        segment = replica.log.segments.holding(offset)
+        if isinstance(segment, SealedSegment) and offset >= replica.log.local_start_offset:
+            try:
+                async for _ in verify_sealed(self._context.fills, replica.log, segment):
+                    pass
+            except StorageError as error:
+                raise replica.read_error(error) from None
+            return
         end_offset = self.end_offset(replica, READ_COMMITTED)
         read = partial(replica.log.read, offset, size_bytes, end_offset, verified=True)
         await self._look_up(replica, read)
 
     async def _look_up(self, replica: Replica, find: Callable[[], T]) -> T:
         try:
-            return await run_job(self._context.reads, find)
+            try:
+                return await run_job(self._context.reads, find)
+            except UnfilledError as error:
+                return await self._filling.finish(replica.log, find, error.fill)
         except StorageError as error:
             raise replica.read_error(error) from None
 
@@ -384,7 +402,15 @@ class Reader:
         loop. ``size_of`` returns the bytes that a cold read is charged for; call ``wait_s`` first.
         If it is None, the read is exempt from the budget."""
         charged = None if replica.log.reads_from_memory(offset) else size_of
-        self._context.reads.submit(job, PoolRead(self._context, replica, charged, done).complete)
+        complete = PoolRead(self._context, replica, charged, done).complete
+
+        def complete_or_fill(value: T | None, error: BaseException | None) -> None:
+            if isinstance(error, UnfilledError):
+                self._filling.finish_then(replica.log, job, error.fill, complete)
+            else:
+                complete(value, error)
+
+        self._context.reads.submit(job, complete_or_fill)
 
     async def read_on_pool(
         self,

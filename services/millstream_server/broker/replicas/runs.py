@@ -134,7 +134,7 @@ def _frames(data: bytes) -> Iterator[tuple[int, int]]:
 
 
 def from_within(run: Run, offset: int) -> Run:
-    """If compaction merged the run's first batch from several batches, return the run from
+    """If compaction or sealing merged the run's first batch from several, return the run from
     ``offset``, where one of them began. Otherwise return the run unchanged."""
     frame = next(iterate_frames(run.data))
     batch = run.data[frame.batch_start : frame.end]

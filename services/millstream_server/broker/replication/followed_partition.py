@@ -470,10 +470,14 @@ class FollowedPartition:
 
         A leader keeps its markers while a replica is outside the ISR. It may have removed them
         before this replica was assigned, however, and the transaction's records may have come from
-        a leader that had not compacted them. A removed marker is always part of a merged batch.
+        a leader that had not compacted them. A removed marker always leaves a merged batch with
+        fewer records than offsets. Sealing merges batches too, but keeps the markers.
         """
         log = self._log
-        if not any(is_joined(batch.header) for batch in run.batches):
+        if not any(
+            is_joined(batch.header) and batch.header.record_count <= batch.header.last_offset_delta
+            for batch in run.batches
+        ):
             return None
         starts = [
             producer.open.start_offset

@@ -262,4 +262,4 @@ def bytes_behind(log: Log, offset: int) -> int:
     if active.knows_position(offset):
         return active.size - active.position_of(offset)
     records = max(1, log.written_end_offset - log.local_start_offset)
-    return (log.written_end_offset - offset) * log.size_bytes // records
+    return (log.written_end_offset - offset) * log.record_bytes // records

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Annotated, Any
 
 import typer
+from msgspec.structs import astuple
 
 from millstream.record import CODEC_NAMES, BatchHeader
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, SEQUENCE_MODULUS
@@ -25,9 +26,16 @@ from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
+from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.storage.model.markers import is_marker, read_marker
-from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.sealed.placeholders import is_placeholder
+from millstream_server.storage.segment.names import (
+    OUTLINE_SUFFIX,
+    PARQUET_SUFFIX,
+    SEARCH_INDEX_SUFFIX,
+    SegmentName,
+)
 from millstream_server.storage.segment.segment import LOG_SUFFIX
 
 _FILES = Annotated[
@@ -64,6 +72,7 @@ _VERIFY_COLUMNS = (
     Column("problems", "problemCount", right=True),
 )
 _FIRST_SEGMENT = SegmentName(0).stem + LOG_SUFFIX
+_SEGMENT_SUFFIXES = (LOG_SUFFIX, OUTLINE_SUFFIX)
 _PROBLEMS_SHOWN_MAX = 20
 _PROGRESS_PERIOD_S = 0.1
 
@@ -89,7 +98,8 @@ def dump(
     """Show the batches or the records in segment files.
 
     The column `transaction` identifies transactional records, and commit and abort markers. With
-    --records, the output includes the records of open and aborted transactions.
+    --records, the output includes the records of open and aborted transactions. The codec `parquet`
+    marks a batch of a sealed segment, whose records are in the Parquet file.
     """
     if records:
         _dump_records(invocation, expand(files), record_format, limit)
@@ -115,7 +125,10 @@ def _dump_records(
     shown = 0
     for path in paths:
         with mapped(path) as data:
-            for batch in inspect_segment(data, decode=True, gaps_allowed=True):
+            batches = inspect_segment(data, decode=True, gaps_allowed=True)
+            if _is_outline(path):
+                batches = SealedFiles(path).filled(data, batches)
+            for batch in batches:
                 if batch.problem:
                     output.note(f"{path}: at byte {batch.position}: {batch.problem}")
                 records = list(batch_records(batch))
@@ -149,14 +162,22 @@ def verify(
     output = invocation.output
     paths = expand(files)
     rows = []
-    total = sum(os.path.getsize(path) for path in paths)
+    total = sum(map(_disk_bytes, paths))
     with output.progress("verifying", total, "bytes") as progress:
         before = 0
         for path in paths:
             row = _verify_file(path, not shallow, compacted, progress, before)
+            if _is_outline(path):
+                _verify_sealed(path, row)
             before += row["bytes"]
             rows.append(row)
     output.show(rows, Table(_VERIFY_COLUMNS, rows))
+    for row in rows:
+        if row.get("needsRefresh"):
+            output.note(
+                f"{row['file']}: the search index is missing, corrupt or outdated; the records are "
+                "intact, and a broker rebuilds the index"
+            )
     corrupt = [row for row in rows if row["problemCount"]]
     for row in corrupt:
         for problem in row["problems"]:
@@ -207,19 +228,51 @@ def _verify_file(
     }
 
 
+def _verify_sealed(path: str, row: dict[str, Any]) -> None:
+    """Add the Parquet file and the search index to the result for an outline."""
+    row["bytes"] = _disk_bytes(path)
+    if row["problemCount"]:
+        return
+    name = SegmentName.parse(os.path.basename(path).partition(".")[0])
+    if name is not None and name.is_sealed and row["nextOffset"] != name.end_offset:
+        problem = f"the batches do not end at offset {name.end_offset}, as the file's name states"
+    else:
+        problem, row["needsRefresh"] = SealedFiles(path).verify()
+    if problem:
+        row["problemCount"], row["problems"] = 1, [problem]
+
+
+def _is_outline(path: str) -> bool:
+    """Return True if a file has the name of an outline, or is an outline that was renamed."""
+    if path.endswith(_SEGMENT_SUFFIXES) and offset_in_name(path) is not None:
+        return path.endswith(OUTLINE_SUFFIX)
+    with mapped(path) as data:
+        headers = (batch.header for batch in inspect_segment(data, decode=False))
+        return any(header is not None and is_placeholder(header) for header in headers)
+
+
+def _disk_bytes(path: str) -> int:
+    paths = astuple(paths_of(path)) if _is_outline(path) else (path,)
+    return sum(map(os.path.getsize, filter(os.path.exists, paths)))
+
+
 def batch_object(batch: InspectedBatch) -> dict[str, Any]:
     """Convert a batch to a document with the JSON field names of the proto."""
     header = batch.header
     if header is None:
         return {"position": batch.position, "problem": batch.problem}
+    codec = CODEC_NAMES.get(header.codec, str(header.codec))
+    batch_format = "kafka" if header.is_kafka else "columnar"
+    if is_placeholder(header):
+        codec, batch_format = "parquet", "sealed"
     return {
         "position": batch.position,
         "bytes": batch.end - batch.position,
         "baseOffset": header.base_offset,
         "lastOffset": header.last_offset,
         "recordCount": header.record_count,
-        "codec": CODEC_NAMES.get(header.codec, str(header.codec)),
-        "format": "kafka" if header.is_kafka else "columnar",
+        "codec": codec,
+        "format": batch_format,
         "leaderEpoch": header.leader_epoch,
         "appendTimestampMs": header.append_timestamp_ms,
         "appendTime": format_timestamp(header.append_timestamp_ms),
@@ -244,8 +297,9 @@ def _part_in_transaction(header: BatchHeader) -> str:
 
 def expand(files: Sequence[str]) -> list[str]:
     """Replace each folder with its segment files, sorted by name. A folder may also hold other
-    ``.log`` files, such as the output of nodes. Raises CommandError."""
-    out = []
+    ``.log`` files, such as the output of nodes. A sealed segment is listed once, as its outline.
+    Raises CommandError."""
+    out: list[str] = []
     for path in files:
         try:
             is_folder = stat.S_ISDIR(os.stat(path).st_mode)
@@ -253,6 +307,10 @@ def expand(files: Sequence[str]) -> list[str]:
             raise CommandError(f"there is no file {path}") from None
         except OSError as error:
             raise _unreadable(error) from None
+        if not is_folder and path.endswith((OUTLINE_SUFFIX, PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX)):
+            if (outline := outline_of(path)) not in out:
+                out.append(outline)
+            continue
         if not is_folder:
             _check_is_segment(path)
             out.append(path)
@@ -261,7 +319,7 @@ def expand(files: Sequence[str]) -> list[str]:
             os.path.join(folder, name)
             for folder, _, names in os.walk(path, onerror=_raise_unreadable)
             for name in names
-            if name.endswith(LOG_SUFFIX) and offset_in_name(name) is not None
+            if name.endswith(_SEGMENT_SUFFIXES) and offset_in_name(name) is not None
         ]
         if not found:
             raise CommandError(f"{path} contains no segment files, such as {_FIRST_SEGMENT}")

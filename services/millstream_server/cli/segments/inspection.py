@@ -19,6 +19,7 @@ from millstream.record import (
 )
 from millstream.record.batch import read_frame
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from millstream_server.storage.sealed.placeholders import is_placeholder
 
 
 @dataclass(frozen=True)
@@ -41,8 +42,8 @@ def inspect_segment(
 ) -> Iterator[InspectedBatch]:
     """Yield the batches of a segment, up to the first unreadable frame.
 
-    ``decode`` also decodes the payloads. ``gaps_allowed`` accepts missing offsets, as in a
-    compacted log. ``first_offset`` is the base offset in the file's name.
+    ``decode`` also decodes the payloads, except those of placeholders. ``gaps_allowed`` accepts
+    missing offsets, as in a compacted log. ``first_offset`` is the base offset in the file's name.
     """
     position = 0
     expected = first_offset
@@ -61,7 +62,7 @@ def inspect_segment(
         records: Columns | None = None
         try:
             verify_batch(batch, header)
-            if decode:
+            if decode and not is_placeholder(header):
                 records = columns_of(uncompressed(batch, header), header)
         except (
             CorruptBatchError,

@@ -32,7 +32,11 @@ from millstream_server.storage.log.log_sealer import LogSealer
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
 from millstream_server.storage.log.recent import BatchesByOffset, join_recent
-from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
+from millstream_server.storage.log.timestamp_search import (
+    FoundOffset,
+    SearchProgress,
+    TimestampSearch,
+)
 from millstream_server.storage.model.aborted import AbortedTransaction
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
 from millstream_server.storage.model.config import FlushMode, LogConfig
@@ -72,7 +76,6 @@ class Log(LogFiles):
         times = AppendTimes(path, lambda: range(self.local_start_offset, self.written_end_offset))
         self.writer = LogWriter(self)
         self._reader = LogReader(self)
-        self._search = TimestampSearch(self)
         self._cleaner = LogCleaner(self, times, state.compacted)
         self._retention = LogRetention(self, self.writer, self._cleaner, times)
         self.sealer = LogSealer(self, self.writer, self._cleaner, times)
@@ -324,7 +327,7 @@ class Log(LogFiles):
 
         Both checksums are verified below the recovery point and in rolled segments (invariant 31),
         and in every batch if ``verified`` is set. Raises OffsetOutOfRangeError, LogDamagedError,
-        and the log's ``failure``.
+        the log's ``failure``, and UnfilledError if a worker must first rebuild sealed records.
         """
         return self._reader.read(offset, bytes_max, end_offset, verified=verified)
 
@@ -358,16 +361,20 @@ class Log(LogFiles):
         pool."""
         return offset >= self.recovery_point and self.segments.active.knows_position(offset)
 
-    def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
+    def find_offset(
+        self, timestamp_ms: int, end_offset: int, progress: SearchProgress | None = None
+    ) -> FoundOffset | None:
         """Return the first record below ``end_offset`` whose timestamp is at least
         ``timestamp_ms``, or None. This reads a batch and may decompress it, so call it on the
-        thread pool. Raises the same errors as ``read``."""
-        return self._search.find_offset(timestamp_ms, end_offset)
+        thread pool. Raises the same errors as ``read``. Retries should share ``progress``."""
+        return TimestampSearch(self, progress).find_offset(timestamp_ms, end_offset)
 
-    def find_newest(self, end_offset: int) -> FoundOffset | None:
+    def find_newest(
+        self, end_offset: int, progress: SearchProgress | None = None
+    ) -> FoundOffset | None:
         """Return the first record below ``end_offset`` that has the largest timestamp, or None if
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
-        return self._search.find_newest(end_offset)
+        return TimestampSearch(self, progress).find_newest(end_offset)
 
     def locate(
         self, start_offset: int, end_offset: int, bytes_max: int

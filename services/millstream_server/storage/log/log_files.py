@@ -20,6 +20,7 @@ from millstream_server.storage.checkpoints.offset_checkpoint import (
     OffsetCheckpoint,
 )
 from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
+from millstream_server.storage.log.filled_spans import FilledSpans
 from millstream_server.storage.log.new_folders import NewFolders
 from millstream_server.storage.log.recent import RecentBatches
 from millstream_server.storage.log.segments import SegmentList
@@ -51,6 +52,7 @@ class DirectoryParts(Struct, frozen=True):
     new_folders: NewFolders
     trash: Trash
     recent: RecentBatches
+    filled: FilledSpans
     # The logs that retention should check soon.
     retention_due: set[LogKey]
     recovery_point_bytes: int

@@ -1,6 +1,6 @@
 """Reads a log by offset, and determines why a read failed.
 
-Reads take no lock, so retention, compaction or a truncation can change a segment while it is being
+Reads take no lock, so retention, a rewrite or a truncation can change a segment while it is being
 read. Such a read fails in the same way as a read of corrupt data, so the reader must distinguish
 them.
 """
@@ -9,14 +9,22 @@ import errno
 from contextlib import suppress
 from typing import NoReturn
 
+from millstream_server.storage.log.filled_spans import FilledSpan
 from millstream_server.storage.log.log_files import LogFiles
-from millstream_server.storage.model.errors import LogChangedError, OffsetOutOfRangeError
-from millstream_server.storage.segment.scan import CorruptSegmentError
+from millstream_server.storage.log.sealed_reads import Fill, read_sealed
+from millstream_server.storage.model.errors import (
+    LogChangedError,
+    OffsetOutOfRangeError,
+    StorageError,
+)
+from millstream_server.storage.sealed.jobs import Failed, FailureKind, Filled, Result
+from millstream_server.storage.segment.scan import CorruptSegmentError, UnreadableFileError
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
 
 
 class SegmentReplacedError(Exception):
-    """Compaction replaced a segment while it was being read. The read should be retried."""
+    """A rewrite replaced a segment while it was being read. The read should be retried."""
 
 
 class LogReader:
@@ -51,9 +59,41 @@ class LogReader:
         verified_end = end_offset if verified or rolled else files.recovery_point
         generation = files.generation
         try:
+            if isinstance(segment, SealedSegment):
+                return read_sealed(files, segment, offset, bytes_max, end_offset)
             return segment.read(offset, bytes_max, end_offset, verified_end)
         except (CorruptSegmentError, OSError) as error:
             raise_read_failure(files, segment, offset, generation, error)
+
+
+def accept_fill(files: LogFiles, fill: Fill, result: Result) -> FilledSpan | None:
+    """Cache and return the batches that a worker has rebuilt. Returns None if their segment has
+    left the log. In both cases, the read should be retried. Raises StorageError."""
+    if isinstance(result, Failed):
+        check_job_failure(files, fill.segment, fill.generation, result)
+        return None
+    assert isinstance(result, Filled)
+    span = FilledSpan(fill.job.parquet_path, result.frames)
+    files.directory.filled.keep(span)
+    return span
+
+
+def check_job_failure(
+    files: LogFiles, segment: SealedSegment, generation: int, failed: Failed
+) -> None:
+    """Raise the StorageError for a job that could not read a segment, unless the cause is that the
+    segment was replaced or deleted."""
+    files.check_not_gone()
+    error: CorruptSegmentError | OSError
+    if failed.kind in (FailureKind.CORRUPT, FailureKind.MISSING):
+        error = UnreadableFileError(failed.path, failed.message)
+    elif failed.errno == errno.EIO:
+        error = OSError(failed.errno, failed.message)
+    else:  # A worker's lack of memory or descriptors must not take anything offline.
+        raise StorageError(f"{failed.path} cannot be read: {failed.message}")
+    offset = max(segment.base_offset, files.start_offset)
+    with suppress(SegmentReplacedError, OffsetOutOfRangeError):
+        raise_read_failure(files, segment, offset, generation, error)
 
 
 def raise_read_failure(
@@ -88,4 +128,5 @@ def raise_read_failure(
         end = files.written_end_offset
         raise OffsetOutOfRangeError(offset, files.local_start_offset, end) from None
     text = "the file is missing" if missing else str(error)
-    raise files.fail_as_corrupt(segment, offset, text) from error
+    path = error.path if isinstance(error, UnreadableFileError) else ""
+    raise files.fail_as_corrupt(segment, offset, text, path) from error

@@ -4,21 +4,31 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from millstream.record import (
+    BatchHeader,
     CorruptRecordsError,
     DecompressionError,
     UnsupportedCodecError,
     verify_batch,
 )
-from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
+from millstream_server.storage.log.sealed_reads import read_sealed
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
-from millstream_server.storage.segment.scan import CorruptSegmentError, PlacedBatch, walk_headers
+from millstream_server.storage.segment.scan import (
+    CorruptSegmentError,
+    PlacedBatch,
+    scan_buffer,
+    walk_headers,
+)
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
 
 _AFTER_ALL_MS = 1 << 63
+# For each timestamp, an offset below which no record matches. A lookup that is retried after an
+# UnfilledError continues there, so the rebuilt batches need not fit into memory together.
+SearchProgress = dict[int, int]
 
 
 class FoundOffset(NamedTuple):
@@ -29,10 +39,11 @@ class FoundOffset(NamedTuple):
 
 
 class TimestampSearch:
-    """Searches one log by timestamp. Any thread except the event loop may use it."""
+    """One lookup by timestamp. Any thread except the event loop may run it."""
 
-    def __init__(self, files: LogFiles) -> None:
+    def __init__(self, files: LogFiles, progress: SearchProgress | None) -> None:
         self._files = files
+        self._searched = {} if progress is None else progress
 
     def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
         """Return the first record below ``end_offset`` with this timestamp or a later one."""
@@ -98,43 +109,69 @@ class TimestampSearch:
         ]
         if not positions:
             return None
-        start = self._files.start_offset
+        start = max(self._files.start_offset, self._searched.get(timestamp_ms, 0))
+        if start >= segment.tail.next_offset:
+            return None
+        first = segment.position_of(start) if start > segment.base_offset else 0
         with segment.store.reading() as file:
-            for placed in walk_headers(file, min(positions), segment.size):
+            for placed in walk_headers(file, max(first, min(positions)), segment.size):
                 header = placed.header
-                if header.next_offset > end_offset:
+                if header.base_offset >= end_offset:
                     return None
-                if header.next_offset <= start:
+                if not self._may_contain(header, timestamp_ms):
                     continue
-                by_append = has_append_time(header, self._files.config.log_append_time)
-                time = header.append_timestamp_ms if by_append else header.max_timestamp_ms
-                if time < timestamp_ms or header.is_control or not header.record_count:
-                    continue
-                if by_append:
-                    return FoundOffset(max(start, header.base_offset), time)
-                found = _find_in_batch(file, placed, timestamp_ms, start)
+                if isinstance(segment, SealedSegment):
+                    self._searched[timestamp_ms] = start = max(start, header.base_offset)
+                    end = min(header.next_offset, end_offset)
+                    found = self._find_sealed(segment, timestamp_ms, start, end)
+                elif header.next_offset <= end_offset:
+                    batch = file.read(placed.end - header.size, header.size)
+                    found = self._find_in_batch(batch, placed, timestamp_ms, start)
+                else:
+                    return None
                 if found is not None:
                     return found
         return None
 
+    def _may_contain(self, header: BatchHeader, timestamp_ms: int) -> bool:
+        by_append = has_append_time(header, self._files.config.log_append_time)
+        newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
+        return newest_ms >= timestamp_ms and header.record_count > 0 and not header.is_control
 
-def _find_in_batch(
-    file: File, placed: PlacedBatch, timestamp_ms: int, start_offset: int
-) -> FoundOffset | None:
-    """Return the batch's first record with this timestamp or a later one. Raises
-    CorruptSegmentError."""
-    header = placed.header
-    batch = file.read(placed.end - header.size, header.size)
-    try:
-        verify_batch(batch, header)
-        deltas, offsets = times_of(uncompressed(batch, header), header)
-    except UnsupportedCodecError:
-        return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
-    except (ValueError, CorruptRecordsError, DecompressionError) as error:
-        raise CorruptSegmentError(placed.position, str(error)) from None
-    for index in range(header.record_count):
-        timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
-        offset = header.base_offset + (offsets[index] if offsets else index)
-        if timestamp >= timestamp_ms and offset >= start_offset:
-            return FoundOffset(offset, timestamp)
-    return None
+    def _find_sealed(
+        self, segment: SealedSegment, timestamp_ms: int, offset: int, end_offset: int
+    ) -> FoundOffset | None:
+        """Search the batches that one batch of an outline stands for."""
+        while offset < end_offset and (
+            frame := read_sealed(self._files, segment, offset, 1, end_offset)
+        ):
+            placed = next(scan_buffer(frame, 0, verify_below=0))
+            header = placed.header
+            if self._may_contain(header, timestamp_ms) and (
+                found := self._find_in_batch(frame[-header.size :], placed, timestamp_ms, offset)
+            ):
+                return found
+            offset = header.next_offset
+        return None
+
+    def _find_in_batch(
+        self, batch: bytes, placed: PlacedBatch, timestamp_ms: int, start_offset: int
+    ) -> FoundOffset | None:
+        """Return the batch's first record with this timestamp or a later one. Raises
+        CorruptSegmentError."""
+        header = placed.header
+        if has_append_time(header, self._files.config.log_append_time):
+            return FoundOffset(max(start_offset, header.base_offset), header.append_timestamp_ms)
+        try:
+            verify_batch(batch, header)
+            deltas, offsets = times_of(uncompressed(batch, header), header)
+        except UnsupportedCodecError:
+            return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
+        except (ValueError, CorruptRecordsError, DecompressionError) as error:
+            raise CorruptSegmentError(placed.position, str(error)) from None
+        for index in range(header.record_count):
+            timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
+            offset = header.base_offset + (offsets[index] if offsets else index)
+            if timestamp >= timestamp_ms and offset >= start_offset:
+                return FoundOffset(offset, timestamp)
+        return None

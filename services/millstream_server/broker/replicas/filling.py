@@ -1,0 +1,119 @@
+"""Completes the reads that need a worker to rebuild batches from a sealed segment.
+
+A read waits for its worker on the event loop, so the threads stay free for other reads. It then
+runs again from its beginning, and thus also notices that its segment was replaced or deleted.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.sealed_jobs import SealedJobs
+from millstream_server.runtime.system.interfaces import T
+from millstream_server.storage.log.filled_spans import CACHE_BYTES, FilledSpan
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.log_reader import accept_fill
+from millstream_server.storage.log.sealed_reads import Fill, UnfilledError
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.sealed.jobs import Job, Result
+
+_ATTEMPTS = 3
+# A span is evicted when it has not been used for between one and two of these periods.
+_UNUSED_S = 10
+
+
+async def run_with_retries(workers: SealedJobs, job: Job) -> Result:
+    """Run a job, and retry it if its worker exits. Raises StorageError, because clients of both
+    protocols retry a read after that error."""
+    for _ in range(_ATTEMPTS):
+        try:
+            return await workers.run(job)
+        except ServiceError as error:
+            if error.reason != Reason.UNAVAILABLE:
+                raise
+            cause = error.message
+    raise StorageError(f"sealed records cannot be read now: {cause}")
+
+
+class Filling:
+    """The reads of one broker that wait for workers. Call its methods on the event loop."""
+
+    def __init__(self, context: BrokerContext) -> None:
+        self._context = context
+        # Readers of the same records, such as two followers, share one job.
+        self._fills: dict[Fill, asyncio.Task[FilledSpan | None]] = {}
+        # The event loop keeps only weak references to tasks.
+        self._reads: set[asyncio.Task[None]] = set()
+        self._is_evicting = False
+
+    async def finish(self, log: Log, read: Callable[[], T], fill: Fill) -> T:
+        """Return the result of a read that has raised UnfilledError, or raise its exception."""
+        # A read may need several spans at once. Other readers must not evict them while it waits
+        # for the next span, or it might never finish.
+        held: deque[FilledSpan] = deque()
+
+        def read_again() -> T:
+            for span in held:
+                log.directory.filled.keep(span)
+            return read()
+
+        while True:
+            if fill not in self._fills:
+                self._fills[fill] = task = asyncio.create_task(self._fill(log, fill), name="fill")
+                task.add_done_callback(partial(self._filled, fill))
+            if (filled := await asyncio.shield(self._fills[fill])) is not None:
+                while sum(span.memory_bytes for span in held) > CACHE_BYTES // 2:
+                    held.popleft()
+                held.append(filled)
+            try:
+                return await run_job(self._context.reads, read_again)
+            except UnfilledError as error:
+                fill = error.fill
+            finally:
+                self._evict_later()
+
+    def finish_then(
+        self,
+        log: Log,
+        read: Callable[[], T],
+        fill: Fill,
+        done: Callable[[T | None, BaseException | None], None],
+    ) -> None:
+        """Like ``finish``, but call ``done`` with the result or the exception."""
+
+        async def finish() -> None:
+            try:
+                value = await self.finish(log, read, fill)
+            except Exception as error:  # noqa: BLE001 - the caller handles it
+                done(None, error)
+            else:
+                done(value, None)
+
+        task = asyncio.create_task(finish(), name="sealed-read")
+        self._reads.add(task)
+        task.add_done_callback(self._reads.discard)
+
+    async def _fill(self, log: Log, fill: Fill) -> FilledSpan | None:
+        result = await run_with_retries(self._context.fills, fill.job)
+        return await run_job(self._context.reads, partial(accept_fill, log, fill, result))
+
+    def _filled(self, fill: Fill, task: asyncio.Task[FilledSpan | None]) -> None:
+        del self._fills[fill]
+        if not task.cancelled() and task.exception() is None:
+            self._evict_later()
+
+    def _evict_later(self) -> None:
+        if not self._is_evicting:
+            self._is_evicting = True
+            self._context.call_later(_UNUSED_S, self._evict)
+
+    def _evict(self) -> None:
+        self._is_evicting = False
+        spans = self._context.directory.filled
+        spans.drop_unused()
+        if spans.size_bytes:
+            self._evict_later()
