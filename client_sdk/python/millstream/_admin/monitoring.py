@@ -109,6 +109,8 @@ def _topic(topic: pb.TopicUsage) -> TopicUsage:
         topic.record_count,
         _traffic(topic.traffic),
         tuple(map(_partition, topic.partitions)),
+        topic.sealed_disk_bytes,
+        topic.sealed_record_bytes,
     )
 
 

@@ -68,6 +68,8 @@ class TopicUsage:
 
     ``size_bytes`` counts one replica of each partition, and ``disk_bytes`` counts all replicas.
     ``record_count`` is a number of offsets, so a compacted topic has fewer records.
+    ``sealed_disk_bytes`` is the part of ``disk_bytes`` that sealed segments take, and
+    ``sealed_record_bytes`` is the uncompressed size of their records.
     """
 
     name: str
@@ -81,6 +83,8 @@ class TopicUsage:
     record_count: int
     traffic: Traffic
     partitions: tuple[PartitionUsage, ...]
+    sealed_disk_bytes: int = 0
+    sealed_record_bytes: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -158,11 +158,14 @@ class OwnUsage:
 
     def _describe(self, replica: Replica, topic: pb.HostedTopic) -> None:
         state = replica.state
+        sealed_record_bytes, sealed_disk_bytes = replica.log.sealer.sealed_sizes()
         described = topic.replicas.add(
             partition=state.number,
             size_bytes=replica.log.size_bytes,
             log_start_offset=replica.log.start_offset,
             high_watermark=state.high_watermark,
+            sealed_disk_bytes=sealed_disk_bytes,
+            sealed_record_bytes=sealed_record_bytes,
         )
         if state.leading:
             now_ms = self._context.clock.monotonic_ms()

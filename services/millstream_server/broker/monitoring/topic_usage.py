@@ -63,8 +63,10 @@ def _usage(
             reported.setdefault(replica.partition, {})[node_id] = replica
     for partition in partitions:
         replicas = reported.get(partition.number, {})
-        sizes = [replica.size_bytes for replica in replicas.values()]
-        usage.disk_bytes += sum(sizes)
+        for replica in replicas.values():
+            usage.disk_bytes += replica.size_bytes
+            usage.sealed_disk_bytes += replica.sealed_disk_bytes
+            usage.sealed_record_bytes += replica.sealed_record_bytes
         leader = _leader(partition, replicas)
         # Without a leader, the largest replica is the best estimate of the partition.
         main = leader or max(

@@ -298,6 +298,25 @@ def log_bounds(
     return out
 
 
+def sealed_sizes(admin: "Admin", topics: Sequence[str]) -> dict[str, dict[str, int]]:
+    """Return the sizes of the topics that have sealed segments, summed over all replicas."""
+    from millstream import UnsupportedError
+
+    try:
+        usages = admin.describe_topic_usage(topics).topics if topics else ()
+    except UnsupportedError:  # Such an old broker seals nothing.
+        return {}
+    return {
+        usage.name: {
+            "sealedRecordBytes": usage.sealed_record_bytes,
+            "sealedDiskBytes": usage.sealed_disk_bytes,
+            "unsealedBytes": max(0, usage.disk_bytes - usage.sealed_disk_bytes),
+        }
+        for usage in usages
+        if usage.sealed_disk_bytes
+    }
+
+
 def offsets_at(
     admin: "Admin",
     partition_ids: Sequence[PartitionId],

@@ -1,5 +1,6 @@
 """``millstream topic``: list, create, describe, delete, add-partitions, trim."""
 
+from base64 import b64decode
 from collections.abc import Sequence
 from typing import Annotated, Any
 
@@ -14,6 +15,7 @@ from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.positions import parse_partitions, parse_start
+from millstream_server.runtime.text.quantities import format_size
 
 _TOPICS = Annotated[
     list[str],
@@ -140,7 +142,10 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
     with invocation.admin() as admin:
         found = gateway.describe_topics(admin, topics)
         ends = gateway.log_bounds(admin, _partition_ids(found))
+        # Only topics with an available leader, so that this does not wait if all brokers are down.
+        sizes = gateway.sealed_sizes(admin, sorted({name for name, _ in ends}))
     for topic in found:
+        topic.update(sizes.get(topic["name"], {}))
         for partition in topic["partitions"]:
             bounds = ends.get((topic["name"], partition["partition"]))
             if bounds is not None:
@@ -150,6 +155,7 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
             _PARTITION_COLUMNS,
             [_partition_row(partition) for partition in topic["partitions"]],
             _title(topic),
+            footer=_saving(topic),
         )
         for topic in found
     ]
@@ -172,6 +178,18 @@ def _title(topic: dict[str, Any]) -> str:
     configs = ", ".join(f"{key}={value}" for key, value in topic.get("configs", {}).items())
     internal = ", internal" if topic.get("internal") else ""
     return f"{topic['name']} (id {topic['topicId']}{internal}{', ' if configs else ''}{configs})"
+
+
+def _saving(topic: dict[str, Any]) -> list[str]:
+    if "sealedDiskBytes" not in topic:
+        return []
+    record_bytes, disk_bytes = topic["sealedRecordBytes"], topic["sealedDiskBytes"]
+    sealed = f"{format_size(record_bytes)} sealed into {format_size(disk_bytes)}"
+    unsealed = f"{format_size(topic['unsealedBytes'])} not sealed"
+    return [
+        f"all replicas: {sealed} ({disk_bytes / max(1, record_bytes):.0%}), {unsealed}",
+        f"sealed files: {b64decode(topic['topicId']).hex()}-*/*.parquet",
+    ]
 
 
 def _partition_ids(topics: Sequence[dict[str, Any]]) -> list[tuple[str, int]]:

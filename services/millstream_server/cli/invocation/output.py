@@ -45,6 +45,8 @@ class Table:
     title: str = ""
     # Shown instead of an empty table, on stderr.
     empty: str = ""
+    # Lines below the table.
+    footer: Sequence[str] = ()
 
 
 @dataclass
@@ -150,11 +152,13 @@ class Output:
         cells = [[visible(_cell(row.get(column.key))) for column in columns] for row in table.rows]
         if self.stdout.isatty():
             self._rich_table(table, columns, cells)
-            return
-        if table.title:
-            self.line(visible(table.title))
-        for line in plain_columns(columns, cells):
-            self.line(line)
+        else:
+            if table.title:
+                self.line(visible(table.title))
+            for line in plain_columns(columns, cells):
+                self.line(line)
+        for line in table.footer:
+            self.line(visible(line))
 
     def _rich_table(
         self, table: Table, columns: Sequence[Column], cells: Iterable[Sequence[str]]
