@@ -228,6 +228,17 @@ tests:
       - {eval_time: 5m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamSyslogDropped"}', value: 1}]}
       - {eval_time: 15m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamSealingStuck, but not for a few failed jobs
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_seal_stuck{cluster="a",instance="one"}', values: "1 1 0 1x12 0x5"}
+    promql_expr_test:
+      - {eval_time: 11m, expr: *firing, exp_samples: []}
+      - {eval_time: 14m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamSealingStuck"}', value: 1}]}
+      - {eval_time: 18m, expr: *firing, exp_samples: []}
+
   - name: MillstreamJwksUnavailable, but not for a short outage
     interval: 1m
     input_series:
