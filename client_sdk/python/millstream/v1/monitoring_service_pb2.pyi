@@ -280,6 +280,8 @@ class TopicUsage(_message.Message):
     RECORD_COUNT_FIELD_NUMBER: _builtins.int
     TRAFFIC_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    SEALED_DISK_BYTES_FIELD_NUMBER: _builtins.int
+    SEALED_RECORD_BYTES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     internal: _builtins.bool
@@ -298,6 +300,10 @@ class TopicUsage(_message.Message):
     """Bytes of all replicas."""
     record_count: _builtins.int
     """Number of offsets from the log start offsets to the high watermarks. A compacted topic has fewer records."""
+    sealed_disk_bytes: _builtins.int
+    """The part of `disk_bytes` that sealed segments take, with their indexes."""
+    sealed_record_bytes: _builtins.int
+    """Bytes of the records in those segments, as uncompressed batches."""
     @_builtins.property
     def traffic(self) -> Global___Traffic:
         """The average traffic of about the last half minute."""
@@ -320,10 +326,12 @@ class TopicUsage(_message.Message):
         record_count: _builtins.int = ...,
         traffic: Global___Traffic | None = ...,
         partitions: _abc.Iterable[Global___PartitionUsage] | None = ...,
+        sealed_disk_bytes: _builtins.int = ...,
+        sealed_record_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["traffic", b"traffic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_bytes", b"disk_bytes", "internal", b"internal", "name", b"name", "offline_partition_count", b"offline_partition_count", "partition_count", b"partition_count", "partitions", b"partitions", "record_count", b"record_count", "replication_factor", b"replication_factor", "size_bytes", b"size_bytes", "traffic", b"traffic", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk_bytes", b"disk_bytes", "internal", b"internal", "name", b"name", "offline_partition_count", b"offline_partition_count", "partition_count", b"partition_count", "partitions", b"partitions", "record_count", b"record_count", "replication_factor", b"replication_factor", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "traffic", b"traffic", "under_replicated_partition_count", b"under_replicated_partition_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: "The log directory of {{ $labels.instance }} has failed: the broker neither leads nor replicates any partition."
           action: "Find the cause in the node's log. Repair the disk, and then restart the broker."
+      - alert: MillstreamSealingStuck
+        expr: millstream_seal_stuck == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot seal its logs: they take more disk space, and searches are slower."
+          action: "Run `millstream cluster health` for the cause. The broker's log names the partitions whose jobs fail."
       - alert: MillstreamPossibleLoss
         expr: sum by (cluster, millstream_cluster) (increase(millstream_possible_losses_total[1h])) > 0
         labels: {severity: critical}

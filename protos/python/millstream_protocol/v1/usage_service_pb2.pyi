@@ -163,6 +163,8 @@ class HostedReplica(_message.Message):
     REPLICA_IDS_FIELD_NUMBER: _builtins.int
     LAG_RECORDS_FIELD_NUMBER: _builtins.int
     LAG_MS_FIELD_NUMBER: _builtins.int
+    SEALED_DISK_BYTES_FIELD_NUMBER: _builtins.int
+    SEALED_RECORD_BYTES_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition number."""
     size_bytes: _builtins.int
@@ -171,6 +173,10 @@ class HostedReplica(_message.Message):
     """The log start offset."""
     high_watermark: _builtins.int
     """The high watermark, as far as this replica knows it."""
+    sealed_disk_bytes: _builtins.int
+    """The part of `size_bytes` that sealed segments take."""
+    sealed_record_bytes: _builtins.int
+    """Bytes of the records in those segments."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If this replica is the leader: the ids of the replicas whose lag it knows, including its own. Otherwise empty."""
@@ -193,10 +199,12 @@ class HostedReplica(_message.Message):
         replica_ids: _abc.Iterable[_builtins.int] | None = ...,
         lag_records: _abc.Iterable[_builtins.int] | None = ...,
         lag_ms: _abc.Iterable[_builtins.int] | None = ...,
+        sealed_disk_bytes: _builtins.int = ...,
+        sealed_record_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
