@@ -58,6 +58,8 @@ class RewriteJob(Struct, frozen=True, tag=True):
     # Producers whose latest headers in the sources are no longer needed: they have expired, or have
     # five later batches below the high watermark.
     superseded_producers: frozenset[int] = frozenset()
+    # The target size of the records in a row group.
+    group_bytes: int = 4 * 1024 * 1024
 
 
 class Rewritten(Struct, frozen=True, tag=True):

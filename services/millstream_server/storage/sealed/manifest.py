@@ -97,6 +97,12 @@ class Manifest(Struct, frozen=True):
         """The approximate size of all rows as uncompressed batches."""
         return sum(group.size_bytes for group in self.groups)
 
+    @property
+    def min_sort_ms(self) -> int | None:
+        """No record sorts before this time. None if that is unknown, or if there is no record."""
+        times_ms = (group.min_sort_ms for group in self.groups)
+        return None if self.undecodable else min(times_ms, default=None)
+
 
 class Trailer(NamedTuple):
     """Locates the manifest and the footer. ``read_tail`` verifies it."""

@@ -1,0 +1,1 @@
+"""The Parquet file of a sealed segment."""

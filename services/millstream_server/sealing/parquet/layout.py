@@ -1,0 +1,141 @@
+"""The record columns of the Parquet file. No I/O.
+
+The main columns have the types that SQL users expect. What does not fit those types is in columns
+that are null in almost all rows::
+
+    key, value, headers     UTF-8 text. Other bytes are in key_bytes, value_bytes or headers_bytes.
+    timestamp               limited to the years 1 to 9999, because SQL engines fail on other times
+    create_time, sort_time  milliseconds, if they differ from the stored timestamp
+"""
+
+from collections.abc import Iterable, Set
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import (
+    Flags,
+    Numbers,
+    flags_of,
+    headers_of,
+    nulls_of,
+    number_array,
+    numbers_of,
+    strings_of,
+)
+from millstream_server.sealing.rows.schema import Rows
+
+_TIME = pa.timestamp("ms", "UTC")
+_TIME_MS_MIN, _TIME_MS_MAX = -62_135_596_800_000, 253_402_300_799_999
+_AS_BYTES = {name: f"{name}_bytes" for name in (schema.KEY, schema.VALUE, schema.HEADERS)}
+_EXACT_TIMES = (schema.CREATE_TIME, schema.SORT_TIME)
+
+STORED = pa.schema(
+    [
+        pa.field(schema.OFFSET, pa.int64(), nullable=False),
+        pa.field(schema.TIMESTAMP, _TIME, nullable=False),
+        pa.field(schema.KEY, pa.string()),
+        pa.field(schema.VALUE, pa.string()),
+        pa.field(schema.HEADERS, schema.headers_type(pa.string())),
+        pa.field(schema.NANOS, pa.int32(), nullable=False),
+        pa.field(schema.LENGTH, pa.int32(), nullable=False),
+        pa.field(schema.APPEND_TIME, _TIME, nullable=False),
+        pa.field(schema.LOG_APPEND_TIME, pa.bool_(), nullable=False),
+        pa.field(schema.LEADER_EPOCH, pa.int64(), nullable=False),
+        pa.field(schema.STARTS_BATCH, pa.bool_(), nullable=False),
+        *(pa.field(name, pa.int64()) for name in _EXACT_TIMES),
+        *(schema.RECORDS.field(name).with_name(other) for name, other in _AS_BYTES.items()),
+    ]
+)
+
+
+def to_stored(rows: Rows) -> tuple[Rows, frozenset[str]]:
+    """Return the stored form of rows, and their ``RowGroup.used_columns``. Derived columns are
+    passed through."""
+    stored = dict(rows)
+    time_ms = numbers_of(rows[schema.TIMESTAMP]).clip(_TIME_MS_MIN, _TIME_MS_MAX)
+    stored[schema.TIMESTAMP] = number_array(time_ms, _TIME)
+    stored[schema.APPEND_TIME] = rows[schema.APPEND_TIME].view(_TIME)
+    stored[schema.LENGTH] = number_array(np.diff(strings_of(rows[schema.VALUE]).bounds), pa.int32())
+    for name in _EXACT_TIMES:
+        exact_ms = numbers_of(rows[name])
+        stored[name] = number_array(exact_ms, pa.int64(), exact_ms == time_ms)
+    for name, other in _AS_BYTES.items():
+        stored[name], stored[other] = _text_and_bytes(rows[name], STORED.field(name).type)
+    optional = (*_EXACT_TIMES, *_AS_BYTES, *_AS_BYTES.values())
+    used = {name for name in optional if stored[name].null_count < len(time_ms)}
+    if not len(stored[schema.HEADERS].values):
+        used.discard(schema.HEADERS)
+    return stored, frozenset(used)
+
+
+def stored_names(names: Iterable[str], used: Set[str]) -> set[str]:
+    """Return the stored columns that ``from_stored`` needs for some columns of a row group."""
+    needed: set[str] = set()
+    for name in names:
+        if name in _AS_BYTES:
+            needed |= {name} | ({_AS_BYTES[name]} & used)
+        elif name in _EXACT_TIMES:
+            needed |= {schema.TIMESTAMP} | ({name} & used)
+        elif name == schema.TIMESTAMP and schema.CREATE_TIME in used:
+            needed |= {name, schema.CREATE_TIME, schema.APPEND_TIME, schema.LOG_APPEND_TIME}
+        else:
+            needed.add(name)
+    return needed
+
+
+def from_stored(name: str, stored: Rows) -> pa.Array:
+    """Return one column as it was passed to ``to_stored``."""
+    if name in _AS_BYTES:
+        text = stored[name].view(schema.RECORDS.field(name).type)
+        other = stored.get(_AS_BYTES[name])
+        if other is None:
+            return text
+        indexes = np.arange(len(text)) + len(text) * flags_of(other.is_valid())
+        return pa.concat_arrays([text, other]).take(number_array(indexes, pa.int64()))
+    if name in _EXACT_TIMES:
+        return number_array(_exact_ms(name, stored), pa.int64())
+    if name == schema.TIMESTAMP and schema.CREATE_TIME in stored:
+        by_append = flags_of(stored[schema.LOG_APPEND_TIME])
+        append_ms = numbers_of(stored[schema.APPEND_TIME])
+        time_ms = np.where(by_append, append_ms, _exact_ms(schema.CREATE_TIME, stored))
+        return number_array(time_ms, pa.int64())
+    if name in (schema.TIMESTAMP, schema.APPEND_TIME):
+        return stored[name].view(pa.int64())
+    return stored[name]
+
+
+def _exact_ms(name: str, stored: Rows) -> Numbers:
+    time_ms = numbers_of(stored[schema.TIMESTAMP])
+    if name not in stored:
+        return time_ms
+    exact_ms, is_null = numbers_of(stored[name]), nulls_of(stored[name])
+    return exact_ms if is_null is None else np.where(is_null, time_ms, exact_ms)
+
+
+def _text_and_bytes(column: pa.Array, text_type: pa.DataType) -> tuple[pa.Array, pa.Array]:
+    """Divide a column into the rows that are valid UTF-8 and the others."""
+    text = column.view(text_type)
+    try:
+        text.validate(full=True)
+    except pa.ArrowInvalid:
+        is_binary, indexes = _is_binary(column), np.arange(len(column))
+        text = column.take(number_array(indexes, pa.int64(), is_binary)).view(text_type)
+        return text, column.take(number_array(indexes, pa.int64(), ~is_binary))
+    return text, pa.nulls(len(column), column.type)
+
+
+def _is_binary(column: pa.Array) -> Flags:
+    if pa.types.is_list(column.type):
+        items = _is_binary(column.values.field(0)) | _is_binary(column.values.field(1))
+        return np.diff(np.append(0, items.cumsum())[headers_of(column).bounds]) > 0
+    return np.array([not _is_text(item or b"") for item in column.to_pylist()], np.bool_)
+
+
+def _is_text(item: bytes) -> bool:
+    try:
+        item.decode()
+    except UnicodeDecodeError:
+        return False
+    return True

@@ -1,0 +1,202 @@
+"""Reads the columns of row groups. Every byte is verified before pyarrow parses it."""
+
+from bisect import bisect_left, bisect_right
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from io import RawIOBase
+from itertools import accumulate
+from operator import attrgetter
+from typing import Generic, NamedTuple, TypeVar
+
+import google_crc32c
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.storage.sealed.manifest import (
+    CHUNK,
+    MAGIC,
+    CorruptFileError,
+    Manifest,
+    RangeReader,
+    Trailer,
+    read_exactly,
+    read_tail,
+    read_trailer,
+)
+
+T = TypeVar("T")
+_MIB = 1024 * 1024
+# When parsed, a manifest and a footer take about this many times the memory of their bytes.
+_MANIFEST_GROWTH = 3
+_FOOTER_GROWTH = 10
+
+
+class _Recent(Generic[T]):
+    """The most recently used values, up to a total size."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._entries: OrderedDict[Hashable, tuple[T, int]] = OrderedDict()
+        self.size_bytes = 0
+
+    def get(self, key: Hashable, load: Callable[[], tuple[T, int]]) -> T:
+        """Return a value. ``load`` returns a missing value and its size."""
+        if key in self._entries:
+            self._entries.move_to_end(key)
+            return self._entries[key][0]
+        value, size_bytes = self._entries[key] = load()
+        self.size_bytes += size_bytes
+        while self.size_bytes > self._bytes_max:
+            self.size_bytes -= self._entries.popitem(last=False)[1][1]
+        return value
+
+
+class _VerifiedChunks(RawIOBase):
+    """The file as pyarrow sees it, which has only the column chunks of the current read."""
+
+    def __init__(self, size: int) -> None:
+        self.chunks: dict[int, bytes] = {}
+        self._size = size
+        self._position = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seek(self, position: int, whence: int = 0, /) -> int:
+        self._position = position + (0, self._position, self._size)[whence]
+        return self._position
+
+    def read(self, size: int = -1, /) -> bytes:
+        return self.chunks[self._position][:size]
+
+
+class _Footer(NamedTuple):
+    source: _VerifiedChunks
+    parquet: pq.ParquetFile
+    metadata: dict[bytes, bytes]
+    # The numbers of the chunks of each top-level column.
+    leaves: dict[str, list[int]]
+
+
+class ReadCache:
+    """Recently used footers and rows, for one thread. Entries are found by the digest of a file's
+    content and hold no descriptor, so they are never stale and never occupy disk space."""
+
+    def __init__(self, footer_bytes: int = 64 * _MIB, row_bytes: int = 32 * _MIB) -> None:
+        self.manifests: _Recent[Manifest] = _Recent(footer_bytes // 4)
+        self.footers: _Recent[_Footer] = _Recent(footer_bytes)
+        self.rows: _Recent[Rows] = _Recent(row_bytes)
+
+
+class SealedFile:
+    """The Parquet file of a sealed segment. Reads raise CorruptFileError and OSError."""
+
+    def __init__(self, file: RangeReader, cache: ReadCache | None = None) -> None:
+        """Read the manifest, unless it is cached. The caller closes the file. Also raises
+        NewerFormatError."""
+        self._file = file
+        self._cache = cache or ReadCache()
+        self._trailer = trailer = read_trailer(file)
+        self.id = trailer.file_id
+        self.manifest = self._cache.manifests.get(trailer, lambda: _read_manifest(file, trailer))
+        self.groups = self.manifest.groups
+
+    @property
+    def metadata(self) -> dict[bytes, bytes]:
+        """Parquet's key-value metadata."""
+        return self._footer().metadata
+
+    def groups_in(self, start_offset: int, end_offset: int) -> range:
+        """Return the numbers of the row groups that overlap a range of offsets."""
+        first = bisect_right(self.groups, start_offset, key=attrgetter("next_offset"))
+        return range(first, bisect_left(self.groups, end_offset, key=attrgetter("first_offset")))
+
+    def read(self, group: int, names: Collection[str]) -> Rows:
+        """Return columns of a row group: those of ``rows.schema``, or field columns. Field columns
+        of text are dictionary arrays."""
+        return self.read_groups([group], names)
+
+    def read_groups(self, groups: Sequence[int], names: Collection[str]) -> Rows:
+        """Like ``read``, for one or more row groups, whose rows are concatenated."""
+        footer = self._footer()
+        used = {name for group in groups for name in self.groups[group].used_columns}
+        needed = sorted(stored_names(names, used))
+        leaves = sorted(leaf for name in needed for leaf in footer.leaves[name])
+        try:
+            for group in groups:
+                footer.source.chunks |= self._chunks(group, leaves)
+            table = footer.parquet.read_row_groups(groups, needed, use_threads=False)
+        finally:
+            footer.source.chunks = {}
+        stored = {name: _whole(table[name]) for name in needed}
+        return {name: from_stored(name, stored) for name in names}
+
+    def read_cached(self, group: int, names: tuple[str, ...]) -> Rows:
+        """Like ``read``, for rows that are likely to be read again soon."""
+
+        def load() -> tuple[Rows, int]:
+            rows = self.read(group, names)
+            return rows, sum(column.get_total_buffer_size() for column in rows.values())
+
+        return self._cache.rows.get((self.id, group, names), load)
+
+    def verify_start(self) -> None:
+        """Check the first bytes of the file, which only other Parquet readers need."""
+        if self._file.read(0, len(MAGIC)) != MAGIC:
+            raise CorruptFileError("the file does not begin like a Parquet file")
+
+    def verify_group(self, group: int) -> int:
+        """Check all bytes of a row group, and return their number."""
+        leaves = range(len(self.groups[group].chunks) // CHUNK.size)
+        return sum(map(len, self._chunks(group, leaves).values()))
+
+    def _footer(self) -> _Footer:
+        """Parse the footer on demand, because the index lets most searches skip most files."""
+        trailer = self._trailer
+        return self._cache.footers.get(trailer, lambda: _read_footer(self._file, trailer))
+
+    def _chunks(self, number: int, leaves: Iterable[int]) -> dict[int, bytes]:
+        """Read and verify column chunks, and return them by their positions."""
+        group = self.groups[number]
+        lengths, checksums = zip(*CHUNK.iter_unpack(group.chunks), strict=True)
+        positions = [*accumulate(lengths, initial=group.position)]
+        chunks = {}
+        for leaf in leaves:
+            position = positions[leaf]
+            chunks[position] = read_exactly(self._file, position, lengths[leaf])
+            if google_crc32c.value(chunks[position]) != checksums[leaf]:
+                raise CorruptFileError(
+                    f"the checksum of the column chunk at byte {position} does not match, in the "
+                    f"rows from offset {group.first_offset}"
+                )
+        return chunks
+
+
+def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[Manifest, int]:
+    return read_tail(file, trailer)[0], _MANIFEST_GROWTH * trailer.manifest_bytes
+
+
+def _read_footer(file: RangeReader, trailer: Trailer) -> tuple[_Footer, int]:
+    _, footer = read_tail(file, trailer)
+    metadata = pq.read_metadata(pa.BufferReader(MAGIC + footer))
+    leaves: dict[str, list[int]] = {}
+    texts, count, record_columns = [], 0, set(STORED.names)
+    for field in metadata.schema.to_arrow_schema():
+        leaves[field.name] = [*range(count, count + _leaf_count(field.type))]
+        count += len(leaves[field.name])
+        if pa.types.is_string(field.type) and field.name not in record_columns:
+            texts.append(field.name)
+    source = _VerifiedChunks(trailer.file_bytes)
+    parquet = pq.ParquetFile(source, metadata=metadata, read_dictionary=texts, pre_buffer=False)
+    size_bytes = _FOOTER_GROWTH * (trailer.file_bytes - trailer.position)
+    return _Footer(source, parquet, metadata.metadata, leaves), size_bytes
+
+
+def _leaf_count(kind: pa.DataType) -> int:
+    return sum(_leaf_count(kind.field(index).type) for index in range(kind.num_fields)) or 1
+
+
+def _whole(column: pa.ChunkedArray) -> pa.Array:
+    return column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()

@@ -1,0 +1,199 @@
+"""Rewrites consecutive segments as one sealed segment, to seal, merge, trim or refresh them.
+
+A first pass reads only headers, to find those that must stay. The second pass writes the outline
+and the rows. They refer to each other only by offset, so placeholders and row groups merge
+independently. The job holds about two row groups in memory, and the index.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from itertools import chain, pairwise
+
+from millstream.record import BatchHeader, parse_header
+from millstream.record.batch import frame
+from millstream_server.logs.columns.arrow import stored_names
+from millstream_server.logs.columns.schema import Column, merged_columns
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.derived import field_columns, read_index
+from millstream_server.sealing.fill import Filler
+from millstream_server.sealing.job_files import Target, blaming, reading, writing
+from millstream_server.sealing.parquet.layout import STORED
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.row_output import Reusable, RowOutput
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
+from millstream_server.sealing.rows.from_batches import rows_from
+from millstream_server.sealing.rows.groups import between, is_full
+from millstream_server.sealing.sources import batches_in, source_batches, source_headers
+from millstream_server.sealing.verify import ExpectedRows
+from millstream_server.storage.batches.aborted_batches import AbortedBatches
+from millstream_server.storage.batches.timestamp_types import has_append_time
+from millstream_server.storage.batches.trimmed_batches import trimmed
+from millstream_server.storage.sealed.jobs import FailureKind, RewriteJob, Rewritten, SealedSource
+from millstream_server.storage.sealed.manifest import Undecodable
+from millstream_server.storage.sealed.outline import OutlineBuilder, needed_headers
+from millstream_server.storage.sealed.placeholders import is_placeholder, read_placeholder
+
+# Batches are converted together, up to these limits, because each conversion has a fixed cost.
+_DECODED_BYTES = 1024 * 1024
+_DECODED_BATCHES = 2048
+
+
+def rewrite(job: RewriteJob, files: Files) -> Rewritten:
+    """Write, sync and check the three target files. Raises JobError."""
+    assert all(before.end_offset == after.base_offset for before, after in pairwise(job.sources))
+    with (
+        writing(files, job.target.outline) as outline,
+        writing(files, job.target.index) as index,
+        writing(files, job.target.parquet) as parquet,
+        closing(RowOutput(parquet, index, _inherited_columns(job, files), job.group_bytes)) as rows,
+    ):
+        sealed = _Rewrite(job, files, outline, rows).run()
+        with blaming(outline.path, FailureKind.BAD_OUTPUT):
+            offsets = job.sources[0].base_offset, job.sources[-1].end_offset
+            written = batches_in(outline.file, outline.size(), *offsets)
+            expected = ExpectedRows(header for _, header in written)
+        expected.check(sealed)
+    record_count = sum(group.row_count for group in sealed.groups)
+    return Rewritten(
+        outline.size(), parquet.size(), index.size(), record_count, sealed.manifest.record_bytes
+    )
+
+
+def _inherited_columns(job: RewriteJob, files: Files) -> Sequence[Column] | None:
+    """Return the field columns that suit the reusable row groups, or None to choose new ones. A
+    trim chooses new ones, because the name of a column may come from the removed lines."""
+    known = []
+    for source in job.sources:
+        if isinstance(source, SealedSource):
+            with reading(files, source.paths.parquet) as file:
+                sealed = SealedFile(file)
+                columns = field_columns(sealed)
+            if sealed.groups_in(0, job.start_offset):
+                return None
+            if columns is not None and is_full(sealed.manifest.record_bytes, job.group_bytes):
+                known.append((columns, sum(group.row_count for group in sealed.groups)))
+    return merged_columns(known, STORED.names) if known else None
+
+
+class _Rewrite:
+    def __init__(self, job: RewriteJob, files: Files, outline: Target, rows: RowOutput) -> None:
+        self._job = job
+        self._files = files
+        self._outline_file = outline
+        self._rows = rows
+        self._aborted = AbortedBatches(job.aborted)
+        headers = chain.from_iterable(source_headers(files, source) for source in job.sources)
+        needed = needed_headers(headers, job.producer_expiry_ms, job.superseded_producers)
+        # A trim may divide a producer's latest batch at the start offset.
+        self._outline = OutlineBuilder(needed | {job.start_offset})
+        self._decoded: list[DecodedBatch] = []
+        self._decoded_bytes = 0
+        self._undecodable: list[Undecodable] = []
+
+    def run(self) -> SealedFile:
+        for source in self._job.sources:
+            if isinstance(source, SealedSource):
+                self._add_sealed(source)
+            else:
+                for batch, header in source_batches(self._files, source):
+                    self._add_plain(batch, header)
+        self._flush_decoded()
+        self._write(self._outline.finish())
+        self._outline_file.finish()
+        return self._rows.finish(self._undecodable)
+
+    def _write(self, batches: Iterable[bytes]) -> None:
+        for batch in batches:
+            self._outline_file.write(frame(batch))
+
+    def _trimmed(self, batch: bytes, header: BatchHeader) -> list[tuple[bytes, BatchHeader]]:
+        if header.base_offset >= self._job.start_offset:
+            return [(batch, header)]
+        return [
+            (part, parse_header(part)) for part in trimmed(batch, header, self._job.start_offset)
+        ]
+
+    def _add_without_rows(self, batch: bytes, header: BatchHeader) -> None:
+        if header.record_count or header.is_control:
+            self._write(self._outline.add_verbatim(batch))
+        else:
+            self._write(self._outline.add_empty(header))
+
+    # -- plain segments --------------------------------------------------------------------------
+    def _add_plain(self, whole: bytes, whole_header: BatchHeader) -> None:
+        for batch, header in self._trimmed(whole, whole_header):
+            if header.is_control or not header.record_count or self._aborted.transaction_of(header):
+                self._add_without_rows(batch, header)
+            else:
+                self._add_committed(batch, header)
+
+    def _add_committed(self, batch: bytes, header: BatchHeader) -> None:
+        try:
+            decoded = decode_batch(batch, header)
+        except ValueError as error:
+            by_append = has_append_time(header, self._job.log_append_time)
+            newest_ms = header.append_timestamp_ms if by_append else header.max_timestamp_ms
+            self._undecodable.append(
+                Undecodable(header.base_offset, header.next_offset, newest_ms, str(error))
+            )
+            self._add_without_rows(batch, header)
+            return
+        if decoded.placeholder is None:
+            self._write(self._outline.add_verbatim(batch))
+        else:
+            self._write(self._outline.add_placeholder(header, decoded.placeholder))
+        self._decoded.append(decoded)
+        self._decoded_bytes += decoded.size_bytes
+        if self._decoded_bytes >= _DECODED_BYTES or len(self._decoded) >= _DECODED_BATCHES:
+            self._flush_decoded()
+
+    def _flush_decoded(self) -> None:
+        if self._decoded:
+            rows = rows_from(self._decoded, log_append_time=self._job.log_append_time)
+            self._decoded, self._decoded_bytes = [], 0
+            self._rows.add(rows)
+
+    # -- sealed segments -------------------------------------------------------------------------
+    def _add_sealed(self, source: SealedSource) -> None:
+        with reading(self._files, source.paths.parquet) as file:
+            sealed = SealedFile(file)
+            ExpectedRows(header for _, header in source_batches(self._files, source)).check(sealed)
+            offsets = range(self._copy_outline(source, sealed), source.end_offset)
+            self._flush_decoded()
+            self._copy_rows(source, sealed, offsets)
+        self._undecodable += (
+            batch for batch in sealed.manifest.undecodable if batch.base_offset in offsets
+        )
+
+    def _copy_outline(self, source: SealedSource, sealed: SealedFile) -> int:
+        """Return the offset from which the source's rows must be copied. A placeholder that
+        contains the start offset is filled and sealed again, which already adds its rows."""
+        start_offset = rows_start = self._job.start_offset
+        for batch, header in source_batches(self._files, source):
+            if not is_placeholder(header) or header.next_offset <= start_offset:
+                for part in self._trimmed(batch, header):
+                    self._add_without_rows(*part)
+            elif header.base_offset >= start_offset:
+                self._write(self._outline.add_placeholder(header, read_placeholder(batch, header)))
+            else:
+                for rebuilt in Filler(sealed).batches(batch, header):
+                    self._add_plain(rebuilt, parse_header(rebuilt))
+                rows_start = header.next_offset
+        return rows_start
+
+    def _copy_rows(self, source: SealedSource, sealed: SealedFile, offsets: range) -> None:
+        columns = field_columns(sealed)
+        derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
+        (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
+        for number in sealed.groups_in(offsets.start, offsets.stop) if offsets else ():
+            group = sealed.groups[number]
+            is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
+            if is_whole and is_full(group.size_bytes, self._job.group_bytes):
+                rows = sealed.read(number, [*schema.RECORDS.names, *derived])
+                bitmap = bitmaps[number] if bitmaps else None
+                summary = summaries[number] if summaries else None
+                self._rows.add_group(rows, Reusable(columns, bitmap, summary))
+            else:
+                rows = sealed.read(number, schema.RECORDS.names)
+                self._rows.add(between(rows, offsets.start, offsets.stop))

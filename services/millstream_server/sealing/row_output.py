@@ -1,0 +1,131 @@
+"""Writes the rows of a rewrite: forms row groups, and derives their columns and their index."""
+
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import NamedTuple
+
+import pyarrow as pa
+
+from millstream_server.logs.columns.arrow import (
+    arrow_fields,
+    converted,
+    from_arrow,
+    stored_names,
+    to_arrow,
+)
+from millstream_server.logs.columns.choice import choose_columns
+from millstream_server.logs.columns.extraction import Lines, extract
+from millstream_server.logs.columns.nanos import nanos_column
+from millstream_server.logs.columns.schema import Column
+from millstream_server.logs.columns.summaries import summarize_counts, summarize_values
+from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.index.bitmaps import build_bitmap
+from millstream_server.logs.index.layout import Bitmap
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.sealing.derived import Summaries, footer_metadata, index_file
+from millstream_server.sealing.job_files import Target
+from millstream_server.sealing.parquet.layout import STORED
+from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.writer import SealedFileWriter
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import number_array, numbers_of
+from millstream_server.sealing.rows.groups import Grouper, is_full
+from millstream_server.sealing.rows.lines import lines_of, texts_beside_values
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.storage.sealed.manifest import Undecodable
+
+
+class Reusable(NamedTuple):
+    """What an earlier rewrite derived from a row group. A part that is None is derived again."""
+
+    # The field columns that the rows include, along with their nanoseconds.
+    columns: Sequence[Column] | None = None
+    bitmap: Bitmap | None = None
+    summaries: Summaries | None = None
+
+
+class RowOutput:
+    """Receives rows in offset order, and writes the Parquet file and the search index."""
+
+    def __init__(
+        self, parquet: Target, index: Target, columns: Sequence[Column] | None, group_bytes: int
+    ) -> None:
+        """If ``columns`` is None, the first row group determines the field columns."""
+        self._parquet = parquet
+        self._index = index
+        self._columns = columns
+        self._group_bytes = group_bytes
+        self._grouper = Grouper(group_bytes)
+        self._writer: SealedFileWriter | None = None
+        self._bitmaps: list[Bitmap] = []
+        self._summaries: list[Summaries] = []
+
+    def add(self, rows: Rows) -> None:
+        """Add any number of rows."""
+        for group in self._grouper.add({name: rows[name] for name in schema.RECORDS.names}):
+            self._write(group, Reusable())
+
+    def add_group(self, rows: Rows, reusable: Reusable) -> None:
+        """Add a full row group. It stays as it is, unless that would leave a small one before."""
+        pending_bytes = self._grouper.pending_bytes
+        if pending_bytes and not is_full(pending_bytes, self._group_bytes):
+            self.add(rows)
+        else:
+            self._flush()
+            self._write(rows, reusable)
+
+    def finish(self, undecodable: Sequence[Undecodable]) -> SealedFile:
+        """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
+        self._flush()
+        sealed = self._open().finish(undecodable, PARSER_VERSION)
+        self._index.write(index_file(sealed, self._bitmaps, self._summaries))
+        self._index.finish()
+        return sealed
+
+    def close(self) -> None:
+        """Release the Parquet writer."""
+        if self._writer is not None:
+            self._writer.close()
+
+    def _flush(self) -> None:
+        for group in self._grouper.finish():
+            self._write(group, Reusable())
+
+    def _open(self) -> SealedFileWriter:
+        if self._writer is None:
+            columns = self._columns or ()
+            fields, metadata = arrow_fields(columns), footer_metadata(columns)
+            self._writer = SealedFileWriter(self._parquet, fields, metadata)
+        return self._writer
+
+    def _write(self, rows: Rows, reusable: Reusable) -> None:
+        lines = cache(lambda: lines_of(rows))
+        if self._columns is None:
+            self._columns = choose_columns(lines(), STORED.names)
+        derived, summaries = _derive(rows, lines, self._columns, reusable)
+        self._summaries.append(summaries)
+        self._bitmaps.append(
+            reusable.bitmap or build_bitmap([*lines().values, *texts_beside_values(rows)])
+        )
+        self._open().write(rows | derived)
+
+
+def _derive(
+    rows: Rows, lines: Callable[[], Lines], columns: Sequence[Column], reusable: Reusable
+) -> tuple[Rows, Summaries]:
+    """Return the derived columns that a row group needs, and its summaries."""
+    names, sort_ms = stored_names(columns), numbers_of(rows[schema.SORT_TIME])
+
+    def summarize(table: FieldTable) -> Summaries:
+        return Summaries(summarize_values(table), summarize_counts(table, sort_ms))
+
+    if reusable.columns is None:
+        table = extract([column.field for column in columns], lines())
+        derived = dict(zip(names, to_arrow(columns, table), strict=True))
+        derived[schema.NANOS] = number_array(nanos_column(lines().values, sort_ms), pa.int32())
+        return derived, summarize(table)
+    arrays = converted(reusable.columns, pa.table(rows), columns, lines)
+    derived = dict(zip(names, arrays, strict=True))
+    if reusable.summaries is not None and reusable.columns == columns:
+        return derived, reusable.summaries
+    return derived, summarize(from_arrow(columns, pa.table(derived)))

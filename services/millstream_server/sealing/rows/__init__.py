@@ -1,0 +1,1 @@
+"""Converts between stored batches and Arrow arrays. No I/O."""

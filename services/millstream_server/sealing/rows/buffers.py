@@ -1,0 +1,104 @@
+"""Converts between Arrow arrays and their buffers, without touching single records.
+
+``pa.array`` and ``to_numpy`` would import pandas if it is installed, which delays a worker's start.
+"""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+from numpy.typing import NDArray
+
+Numbers = NDArray[np.integer[Any]]
+Flags = NDArray[np.bool_]
+
+
+class Strings(NamedTuple):
+    """Byte strings. Item ``i`` is ``data[bounds[i] : bounds[i + 1]]``, which is empty if null."""
+
+    bounds: Numbers
+    data: memoryview
+    # None if no item is null.
+    is_null: Flags | None
+
+
+class Headers(NamedTuple):
+    """Headers. Those of record ``i`` are the items from ``bounds[i]`` to ``bounds[i + 1]``."""
+
+    bounds: Numbers
+    names: Strings
+    values: Strings
+
+
+def numbers_of(array: pa.Array) -> Numbers:
+    """Return a view of signed integers or timestamps. A null has an arbitrary value."""
+    numbers = np.frombuffer(
+        array.buffers()[1], f"i{array.type.bit_width // 8}", array.offset + len(array)
+    )
+    return numbers[array.offset :]
+
+
+def flags_of(array: pa.Array) -> Flags:
+    """Return the values of a boolean array without nulls."""
+    return _bits(array, array.buffers()[1])
+
+
+def nulls_of(array: pa.Array) -> Flags | None:
+    """Return which items are null, or None if no item is."""
+    return ~_bits(array, array.buffers()[0]) if array.null_count else None
+
+
+def strings_of(array: pa.Array) -> Strings:
+    """Return a view of a binary array."""
+    return Strings(_bounds(array), memoryview(array.buffers()[2] or b""), nulls_of(array))
+
+
+def headers_of(array: pa.Array) -> Headers:
+    """Return a view of a column of headers."""
+    items = array.values
+    return Headers(_bounds(array), strings_of(items.field(0)), strings_of(items.field(1)))
+
+
+def number_array(numbers: Numbers, kind: pa.DataType, is_null: Flags | None = None) -> pa.Array:
+    """Return an array of signed integers or timestamps."""
+    data = pa.py_buffer(np.ascontiguousarray(numbers, f"i{kind.bit_width // 8}"))
+    return pa.Array.from_buffers(kind, len(numbers), [_validity(is_null), data])
+
+
+def flag_array(flags: Flags) -> pa.Array:
+    """Return a boolean array."""
+    return pa.Array.from_buffers(pa.bool_(), len(flags), [None, _bitmap(flags)])
+
+
+def string_array(strings: Strings) -> pa.Array:
+    """Return a binary array."""
+    bounds = pa.py_buffer(strings.bounds.astype(np.int32))
+    buffers = [_validity(strings.is_null), bounds, pa.py_buffer(strings.data)]
+    return pa.Array.from_buffers(pa.binary(), len(strings.bounds) - 1, buffers)
+
+
+def header_array(headers: Headers, kind: pa.DataType) -> pa.Array:
+    """Return a column of headers with binary names and values."""
+    fields = [string_array(headers.names), string_array(headers.values)]
+    items = pa.Array.from_buffers(kind.value_type, len(fields[0]), [None], children=fields)
+    bounds = pa.py_buffer(headers.bounds.astype(np.int32))
+    return pa.Array.from_buffers(kind, len(headers.bounds) - 1, [None, bounds], children=[items])
+
+
+def _bounds(array: pa.Array) -> Numbers:
+    if not len(array):
+        return np.zeros(1, np.int32)
+    return np.frombuffer(array.buffers()[1], np.int32, len(array) + 1, 4 * array.offset)
+
+
+def _bits(array: pa.Array, buffer: pa.Buffer) -> Flags:
+    bits = np.unpackbits(np.frombuffer(buffer, np.uint8), bitorder="little")
+    return bits[array.offset : array.offset + len(array)].view(np.bool_)
+
+
+def _bitmap(flags: Flags) -> pa.Buffer:
+    return pa.py_buffer(np.packbits(flags, bitorder="little"))
+
+
+def _validity(is_null: Flags | None) -> pa.Buffer | None:
+    return None if is_null is None else _bitmap(~is_null)

@@ -1,0 +1,87 @@
+"""Joins the columns of decoded batches into rows."""
+
+from collections.abc import Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from millstream_server.sealing.rows import schema
+from millstream_server.sealing.rows.buffers import (
+    Headers,
+    Numbers,
+    Strings,
+    flag_array,
+    header_array,
+    number_array,
+    string_array,
+)
+from millstream_server.sealing.rows.decoding import DecodedBatch, PackedStrings
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.storage.batches.timestamp_types import has_append_time
+
+
+def rows_from(batches: Sequence[DecodedBatch], *, log_append_time: bool) -> Rows:
+    """Return the record columns of some batches. ``log_append_time`` is the topic's original
+    timestamp type."""
+    headers = [batch.header for batch in batches]
+    counts = [header.record_count for header in headers]
+
+    def per_row(of_batches: Sequence[int] | Numbers) -> Numbers:
+        return np.repeat(np.asarray(of_batches, np.int64), counts)
+
+    indexes = np.arange(sum(counts)) - per_row(_starts(counts))
+    # Stored offset deltas are never below the indexes, and absent ones are read as zero.
+    deltas = np.maximum(indexes, _joined([batch.offset_deltas for batch in batches], counts, "u4"))
+    create_ms = per_row([header.base_timestamp_ms for header in headers])
+    create_ms += _joined([batch.time_deltas for batch in batches], counts, "i8")
+    append_ms = per_row([header.append_timestamp_ms for header in headers])
+    max_ms = per_row([header.max_timestamp_ms for header in headers])
+    by_append = per_row([has_append_time(header, log_append_time) for header in headers]) > 0
+    numbers = {
+        schema.OFFSET: per_row([header.base_offset for header in headers]) + deltas,
+        schema.TIMESTAMP: np.where(by_append, append_ms, create_ms),
+        schema.SORT_TIME: np.where(by_append, append_ms, np.minimum(create_ms, max_ms)),
+        schema.CREATE_TIME: create_ms,
+        schema.APPEND_TIME: append_ms,
+        schema.LEADER_EPOCH: per_row([header.leader_epoch for header in headers]),
+    }
+    header_counts = [batch.header_names.item_count for batch in batches]
+    record_headers = Headers(
+        _bounds([batch.header_ends for batch in batches], counts, header_counts),
+        _strings([batch.header_names for batch in batches]),
+        _strings([batch.header_values for batch in batches]),
+    )
+    return {
+        **{name: number_array(column, pa.int64()) for name, column in numbers.items()},
+        schema.LOG_APPEND_TIME: flag_array(by_append),
+        schema.STARTS_BATCH: flag_array(indexes == 0),
+        schema.KEY: string_array(_strings([batch.keys for batch in batches])),
+        schema.VALUE: string_array(_strings([batch.values for batch in batches])),
+        schema.HEADERS: header_array(record_headers, schema.headers_type(pa.binary())),
+    }
+
+
+def _strings(columns: Sequence[PackedStrings]) -> Strings:
+    counts, ends, data, nulls = zip(*columns, strict=True)
+    is_null = np.repeat([not part for part in ends], counts)
+    if any(nulls):
+        starts = np.repeat(_starts(counts), [len(part) // 4 for part in nulls])
+        is_null[starts + np.frombuffer(b"".join(nulls), np.uint32)] = True
+    bounds = _bounds(ends, counts, [*map(len, data)])
+    return Strings(bounds, memoryview(b"".join(data)), is_null if is_null.any() else None)
+
+
+def _bounds(ends: Sequence[bytes], counts: Sequence[int], sizes: Sequence[int]) -> Numbers:
+    """Turn end positions within each batch into bounds within their concatenated buffers."""
+    return np.append(0, _joined(ends, counts, "u4") + np.repeat(_starts(sizes), counts))
+
+
+def _joined(parts: Sequence[bytes], counts: Sequence[int], kind: str) -> Numbers:
+    """Concatenate columns of numbers, with zeros for the absent ones."""
+    width = np.dtype(kind).itemsize
+    whole = [part or bytes(width * count) for part, count in zip(parts, counts, strict=True)]
+    return np.frombuffer(b"".join(whole), kind)
+
+
+def _starts(sizes: Sequence[int]) -> Numbers:
+    return np.cumsum([0, *sizes[:-1]])

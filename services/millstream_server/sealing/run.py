@@ -1,0 +1,33 @@
+"""Runs a job: in a worker process, or in the process of the simulator or of an offline tool."""
+
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.fill import fill, unseal
+from millstream_server.sealing.job_files import JobError
+from millstream_server.sealing.parquet.reader import ReadCache
+from millstream_server.sealing.rewrite import rewrite
+from millstream_server.sealing.verify import verify
+from millstream_server.storage.sealed.jobs import (
+    FillJob,
+    Job,
+    Result,
+    RewriteJob,
+    UnsealJob,
+    VerifyJob,
+)
+
+
+def run_job(job: Job, files: Files, cache: ReadCache | None = None) -> Result:
+    """Run a job, and return ``Failed`` if a file fails. Only fills use the cache, because the other
+    jobs must verify what is on the disk."""
+    try:
+        match job:
+            case FillJob():
+                return fill(job, files, cache)
+            case RewriteJob():
+                return rewrite(job, files)
+            case UnsealJob():
+                return unseal(job, files)
+            case VerifyJob():
+                return verify(job, files)
+    except JobError as error:
+        return error.result
