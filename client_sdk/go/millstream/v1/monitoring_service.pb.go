@@ -508,9 +508,13 @@ type TopicUsage struct {
 	// The average traffic of about the last half minute.
 	Traffic *Traffic `protobuf:"bytes,10,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	// The partitions, by number. Set only with `include_partitions`.
-	Partitions    []*PartitionUsage `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Partitions []*PartitionUsage `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// The part of `disk_bytes` that sealed segments take, with their indexes.
+	SealedDiskBytes uint64 `protobuf:"varint,12,opt,name=sealed_disk_bytes,json=sealedDiskBytes,proto3" json:"sealed_disk_bytes,omitempty"`
+	// Bytes of the records in those segments, as uncompressed batches.
+	SealedRecordBytes uint64 `protobuf:"varint,13,opt,name=sealed_record_bytes,json=sealedRecordBytes,proto3" json:"sealed_record_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TopicUsage) Reset() {
@@ -618,6 +622,20 @@ func (x *TopicUsage) GetPartitions() []*PartitionUsage {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *TopicUsage) GetSealedDiskBytes() uint64 {
+	if x != nil {
+		return x.SealedDiskBytes
+	}
+	return 0
+}
+
+func (x *TopicUsage) GetSealedRecordBytes() uint64 {
+	if x != nil {
+		return x.SealedRecordBytes
+	}
+	return 0
 }
 
 // The logs of a partition.
@@ -1304,7 +1322,7 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\x12include_partitions\x18\x02 \x01(\bR\x11includePartitions\"}\n" +
 	"\x1aDescribeTopicUsageResponse\x121\n" +
 	"\x06topics\x18\x01 \x03(\v2\x19.millstream.v1.TopicUsageR\x06topics\x12,\n" +
-	"\x12missing_broker_ids\x18\x02 \x03(\rR\x10missingBrokerIds\"\xe7\x03\n" +
+	"\x12missing_broker_ids\x18\x02 \x03(\rR\x10missingBrokerIds\"\xc3\x04\n" +
 	"\n" +
 	"TopicUsage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -1322,7 +1340,9 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	" \x01(\v2\x16.millstream.v1.TrafficR\atraffic\x12=\n" +
 	"\n" +
 	"partitions\x18\v \x03(\v2\x1d.millstream.v1.PartitionUsageR\n" +
-	"partitions\"\xea\x01\n" +
+	"partitions\x12*\n" +
+	"\x11sealed_disk_bytes\x18\f \x01(\x04R\x0fsealedDiskBytes\x12.\n" +
+	"\x13sealed_record_bytes\x18\r \x01(\x04R\x11sealedRecordBytes\"\xea\x01\n" +
 	"\x0ePartitionUsage\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12-\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x04H\x00R\x0elogStartOffset\x88\x01\x01\x12*\n" +
