@@ -33,7 +33,7 @@ _MANIFEST_GROWTH = 3
 _FOOTER_GROWTH = 10
 
 
-class _Recent(Generic[T]):
+class Recent(Generic[T]):
     """The most recently used values, up to a total size."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -85,9 +85,9 @@ class ReadCache:
     content and hold no descriptor, so they are never stale and never occupy disk space."""
 
     def __init__(self, footer_bytes: int = 64 * _MIB, row_bytes: int = 32 * _MIB) -> None:
-        self.manifests: _Recent[Manifest] = _Recent(footer_bytes // 4)
-        self.footers: _Recent[_Footer] = _Recent(footer_bytes)
-        self.rows: _Recent[Rows] = _Recent(row_bytes)
+        self.manifests: Recent[Manifest] = Recent(footer_bytes // 4)
+        self.footers: Recent[_Footer] = Recent(footer_bytes)
+        self.rows: Recent[Rows] = Recent(row_bytes)
 
 
 class SealedFile:

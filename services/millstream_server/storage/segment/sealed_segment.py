@@ -23,7 +23,7 @@ class RowSummary(NamedTuple):
     """The part of a Parquet file's manifest that a broker keeps in memory."""
 
     # The offset of the first row, and the smallest time by which a search sorts a row. Both are
-    # None in a file without rows.
+    # None in a file without rows, and the time also if a batch cannot be decoded.
     first_offset: int | None
     oldest_ms: int | None
     parser_version: int
@@ -71,6 +71,11 @@ class SealedSegment(Segment):
         """True if the Parquet file has rows beyond the segment's end, which readers must ignore."""
         return self.name != self.parquet_name
 
+    @property
+    def oldest_ms(self) -> int | None:
+        """A lower bound for the timestamps, if ``load_rows`` has found one."""
+        return self._rows.oldest_ms if self._rows else None
+
     def measure(self) -> None:
         """Read the sizes of the Parquet file and the search index. Raises OSError."""
         self.parquet_bytes = self._size_of(self.parquet_path)
@@ -91,9 +96,10 @@ class SealedSegment(Segment):
                     manifest = read_manifest(file)
             except (CorruptFileError, FileNotFoundError) as error:
                 raise UnreadableFileError(self.parquet_path, str(error)) from error
+            oldest_ms = min((group.min_sort_ms for group in manifest.groups), default=None)
             self._rows = RowSummary(
                 manifest.groups[0].first_offset if manifest.groups else None,
-                min((group.min_sort_ms for group in manifest.groups), default=None),
+                None if manifest.undecodable else oldest_ms,
                 manifest.parser_version,
             )
         return self._rows
