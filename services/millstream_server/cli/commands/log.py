@@ -26,7 +26,7 @@ from millstream_server.cli.records.record_format import RecordFormat
 from millstream_server.cli.records.record_output import RecordWriter
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
-from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of
+from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of, without_outline
 from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.storage.model.markers import is_marker, read_marker
 from millstream_server.storage.sealed.placeholders import is_placeholder
@@ -177,6 +177,12 @@ def verify(
             output.note(
                 f"{row['file']}: the search index is missing, corrupt or outdated; the records are "
                 "intact, and a broker rebuilds the index"
+            )
+    for folder in filter(os.path.isdir, files):
+        for path in without_outline(folder):
+            output.note(
+                f"{path} has no outline, and was not verified: either the outline is lost, or the "
+                "file remains from an unfinished rewrite or deletion"
             )
     corrupt = [row for row in rows if row["problemCount"]]
     for row in corrupt:

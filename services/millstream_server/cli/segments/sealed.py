@@ -54,6 +54,15 @@ def outline_of(path: str) -> str:
     raise CommandError(f"{path} is not part of a sealed segment: there is no file {expected}")
 
 
+def without_outline(top: str) -> Iterator[str]:
+    """Yield the Parquet files below a folder that have a segment's name, but no outline."""
+    for folder, _, file_names in os.walk(top):
+        used = {parquet_name(name, file_names) for name in names_with(OUTLINE_SUFFIX, file_names)}
+        for name in sorted(names_with(PARQUET_SUFFIX, file_names)):
+            if name.is_sealed and name not in used:
+                yield os.path.join(folder, name.stem + PARQUET_SUFFIX)
+
+
 class SealedFiles:
     """The files of one sealed segment. The methods return corruption as a problem, and raise
     CommandError for any other failure."""
