@@ -133,6 +133,36 @@ def _disks() -> list[Panel]:
     ]
 
 
+def _sealing() -> list[Panel]:
+    on_disk, records = (f"sum({metric(f'sealed_{size}_bytes')})" for size in ("disk", "record"))
+    return [
+        graph(
+            "Sealing backlog",
+            "Records that wait to be sealed. They take more disk space, and are slower to search.",
+            {_BROKER: per_node(metric("seal_backlog_bytes"))},
+            "bytes",
+        ),
+        graph(
+            "Oldest unsealed record",
+            "Age of each broker's backlog. It normally stays below log.seal.ms.",
+            {_BROKER: per_node(metric("seal_backlog_age_seconds"))},
+            "s",
+        ),
+        graph(
+            "Sealed size",
+            "Size of the sealed records of all replicas, and the disk space that they take.",
+            {"records": records, "on disk": on_disk},
+            "bytes",
+        ),
+        graph(
+            "Sealing failures",
+            "Failed sealing jobs per minute. The broker's log has the reasons.",
+            {_BROKER: per_node(f"60 * {rate(metric('seal_failures_total'))}")},
+            "cpm",
+        ),
+    ]
+
+
 def _process(name: str) -> str:
     """Select a process metric. Other programs have it too, but ``per_node`` drops their series."""
     return f"process_{name}{{{CLUSTER}}}"
@@ -218,6 +248,7 @@ def build() -> model.Dashboard:
             Line(transactions.graphs()),
             "Disks",
             Line(_disks()),
+            Line(_sealing()),
             "Nodes",
             Line([nodes.history()], height=9),
             Line(_load()),

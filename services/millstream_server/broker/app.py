@@ -26,6 +26,7 @@ from millstream_server.broker.lifecycle.restarting import (
 from millstream_server.broker.maintenance.compacting import Compacting
 from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from millstream_server.broker.maintenance.scrub import Scrub
+from millstream_server.broker.maintenance.sealing.scheduler import Sealing
 from millstream_server.broker.maintenance.upkeep import Upkeep
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE, OwnUsage
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE, MonitoringServicer
@@ -248,7 +249,9 @@ class BrokerApp:
             self._reports,
             on_led=self._leader.led,
         )
-        self._compacting = Compacting(self.replicas, self._thread("log-compaction"))
+        compaction_thread = self._thread("log-compaction")
+        self._compacting = Compacting(self.replicas, compaction_thread)
+        self._sealing = Sealing(self.replicas, compaction_thread)
         self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
@@ -319,6 +322,8 @@ class BrokerApp:
             asyncio.create_task(self._upkeep.free_disk(), name="broker-frees-disk"),
             asyncio.create_task(Scrub(self.replicas).run(), name="broker-scrubs"),
             asyncio.create_task(self._compacting.run(), name="broker-compacts"),
+            asyncio.create_task(self._sealing.watch(), name="broker-watches-unsealed"),
+            asyncio.create_task(self._sealing.work(), name="broker-seals"),
             asyncio.create_task(self._reports.run(), name="broker-reports"),
             asyncio.create_task(self._keeper.run(), name="broker-keeps-in-sync-sets"),
             asyncio.create_task(self._usage.sample_traffic(), name="broker-samples-traffic"),

@@ -10,12 +10,12 @@ from typing import NamedTuple
 
 import structlog
 
+from millstream_server.broker.maintenance.writer_jobs import run_on_writer
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.system.interfaces import Executor, T
+from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.compaction.compaction import CompactionPlan, Replacement
-from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError
 
 _log = structlog.get_logger()
@@ -88,6 +88,7 @@ class Compacting:
 
     async def _compact(self, replica: Replica, plan: CompactionPlan, now_ms: int) -> None:
         context, log = self._context, replica.log
+        write = partial(run_on_writer, context.writer)
         compaction = log.compaction(plan, now_ms, context.config.compaction_keys_max)
         while not compaction.is_done:
             began_s, read_before = context.loop_time(), compaction.read_bytes
@@ -97,30 +98,15 @@ class Compacting:
             context.counters.compacted_bytes += read_bytes
             if replacement is None:
                 await self._pause(context.loop_time() - began_s, read_bytes)
-            elif not await self._write(log, partial(log.replace_segments, replacement)):
+            elif not await write(log, partial(log.replace_segments, replacement)):
                 return
-        await self._write(log, partial(log.note_compacted, compaction))
+        await write(log, partial(log.note_compacted, compaction))
 
     async def _pause(self, took_s: float, read_bytes: int) -> None:
         new_per_s = self._context.cold_reads.new_bytes_per_s(self._context.loop_time())
         if new_per_s:
             longest_s = read_bytes / max(_BYTES_PER_S_MIN, _TIMES_NEW * new_per_s)
             await asyncio.sleep(min(_PAUSES * took_s, longest_s))
-
-    async def _write(self, log: Log, job: partial[T]) -> T | None:
-        """Run a job after everything that was submitted for the log so far."""
-        finished: asyncio.Future[T | None] = asyncio.get_running_loop().create_future()
-
-        def done(result: T | None, error: StorageError | None) -> None:
-            if finished.done():  # the caller was cancelled
-                return
-            if error is not None:
-                finished.set_exception(error)
-            else:
-                finished.set_result(result)
-
-        self._context.writer.run(log, job, done)
-        return await finished
 
 
 def _dirtiest(candidates: list[_Candidate], now_ms: int) -> tuple[Replica, CompactionPlan] | None:

@@ -10,6 +10,7 @@ from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
+from millstream_server.broker.replicas.seal_backlog import SealBacklog
 from millstream_server.broker.replicas.sealed_jobs import SealedJobs
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock, Executor
@@ -51,6 +52,7 @@ class BrokerContext:
         # The workers for sealed files: for reads, and at low priority for background jobs.
         self.fills = fills
         self.rewrites = rewrites
+        self.seal_backlog = SealBacklog(config.seal_ms)
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``

@@ -7,6 +7,8 @@ from collections.abc import Callable
 from itertools import pairwise
 from threading import Lock
 
+from millstream_server.storage.model.seal_plan import RewriteKind
+
 # Histogram buckets in seconds, from 0.5 ms to 10 s.
 BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
@@ -89,6 +91,9 @@ class BrokerCounters:
         self.scrubbed_bytes = 0
         # Bytes of old records that compaction has read.
         self.compacted_bytes = 0
+        # Bytes of records, before sealing, in the rewrites that have completed.
+        self.rewritten_bytes = dict.fromkeys(RewriteKind, 0)
+        self.seal_failures = 0
         # Stored bytes that this broker's search workers have scanned.
         self.searched_bytes = 0
         # Pushes that were rejected because they did not continue the log or were corrupt

@@ -29,7 +29,7 @@ _PARTITION_GAUGES: tuple[tuple[str, str, Callable[[Replica], float]], ...] = (
         lambda r: r.state.high_watermark,
     ),
     ("leader_epoch", "Current leader epoch of this replica.", lambda r: r.state.leader_epoch),
-    ("size_bytes", "Bytes of the log's segments.", lambda r: r.log.size_bytes),
+    ("size_bytes", "Disk space of the log's segments.", lambda r: r.log.size_bytes),
     ("replicas", "Replicas of the partition.", lambda r: len(r.state.replicas)),
     (
         "in_sync_replicas",
@@ -97,6 +97,7 @@ class BrokerMetrics(Collector):
             yield from self._topics()
         if self._replicas is not None:
             yield from self._storage(self._replicas)
+            yield from self._sealing(self._replicas)
             if self._level != "cluster":
                 yield from self._topic_logs(self._replicas)
             yield from self._open_transactions(self._replicas)
@@ -223,6 +224,52 @@ class BrokerMetrics(Collector):
             gauge.add_metric((self._path,), value)
             yield gauge
 
+    def _sealing(self, replicas: Replicas) -> Iterator[Metric]:
+        backlog = replicas.context.seal_backlog
+        sizes = [replica.log.sealer.sealed_sizes() for replica in tuple(replicas.by_key.values())]
+        for name, text, value in (
+            (
+                "seal_backlog_bytes",
+                "Bytes of records that wait to be sealed, including the active segments.",
+                backlog.size_bytes,
+            ),
+            (
+                "seal_backlog_age_seconds",
+                "Time since the oldest record that waits to be sealed was appended.",
+                backlog.age_ms / 1000,
+            ),
+            (
+                "seal_stuck",
+                "1 if a sealing job keeps failing, or an overdue backlog is not shrinking.",
+                int(bool(backlog.stuck_reason)),
+            ),
+            (
+                "sealed_record_bytes",
+                "Size of the records in sealed segments, as uncompressed batches.",
+                sum(record_bytes for record_bytes, _ in sizes),
+            ),
+            (
+                "sealed_disk_bytes",
+                "Disk space of sealed segments, with their indexes.",
+                sum(disk_bytes for _, disk_bytes in sizes),
+            ),
+        ):
+            yield GaugeMetricFamily(f"millstream_{name}", text, value)
+        yield CounterMetricFamily(
+            "millstream_seal_failures",
+            "Sealing jobs that failed. The broker retries them.",
+            self._counters.seal_failures,
+        )
+        rewritten = CounterMetricFamily(
+            "millstream_seal_rewritten_bytes",
+            "Bytes of records that sealing jobs have rewritten. The kinds are seal, merge, trim, "
+            "refresh (of an index) and unseal (for compaction).",
+            labels=("kind",),
+        )
+        for kind, size_bytes in self._counters.rewritten_bytes.items():
+            rewritten.add_metric((kind.name.lower(),), size_bytes)
+        yield rewritten
+
     def _topic_logs(self, replicas: Replicas) -> Iterator[Metric]:
         """Yield the size and the replica lag of each topic, which need no series per partition."""
         sizes: Counter[str] = Counter()
@@ -241,7 +288,7 @@ class BrokerMetrics(Collector):
                 )
         size = GaugeMetricFamily(
             "millstream_topic_size_bytes",
-            "Bytes of the segments of the topic's replicas on this broker.",
+            "Disk space of the topic's replicas on this broker.",
             labels=("topic",),
         )
         for topic, size_bytes in sizes.items():

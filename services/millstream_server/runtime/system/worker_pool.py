@@ -18,7 +18,7 @@ from millstream_server.runtime.system.worker_process import LENGTH
 
 _IDLE_S = 600
 # A worker that is still busy this long after its task was cancelled is killed.
-_CANCELLED_S = 0.25
+CANCELLED_S = 0.25
 _FIRST_READ_BYTES = 256 * 1024
 _log = structlog.get_logger()
 
@@ -149,7 +149,7 @@ class WorkerPool:
         running = asyncio.ensure_future(worker.run(task))
         try:
             await asyncio.wait((running, result), return_when=asyncio.FIRST_COMPLETED)
-            async with asyncio.timeout(_CANCELLED_S):
+            async with asyncio.timeout(CANCELLED_S):
                 output = await running
         except OSError:  # This includes TimeoutError.
             exit_code = await worker.close()

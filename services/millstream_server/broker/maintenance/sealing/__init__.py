@@ -1,0 +1,1 @@
+"""Schedules the sealing, merging and trimming of a broker's logs."""

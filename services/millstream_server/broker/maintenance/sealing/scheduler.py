@@ -1,0 +1,282 @@
+"""Seals the logs of a broker, one rewrite at a time.
+
+One task watches the logs without I/O, so the backlog is measured even while a rewrite hangs.
+Another task plans and runs the work that the first has found. The append path knows nothing of
+either, so producers never wait for a backlog.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+
+import structlog
+
+from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_protocol.errors import ServiceError
+from millstream_server.broker.maintenance.sealing.rewriting import Rewriting
+from millstream_server.broker.maintenance.sealing.rules import (
+    QUIET_MS_PARTS,
+    Failures,
+    RewriteQueue,
+    Tail,
+)
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.storage.log.log_sealer import Backlog, SealPlan
+from millstream_server.storage.model.errors import (
+    DiskFullError,
+    LogChangedError,
+    LogGoneError,
+    StorageError,
+)
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy
+
+_log = structlog.get_logger()
+_INTERVAL_MS_MAX = 1_000
+# The most logs that one pass inspects although they are idle. They take turns.
+_IDLE_LOGS_PER_PASS = 200
+# The number of logs after which a pass lets other tasks run.
+_LOGS_PER_STEP = 250
+
+
+class _Watched:
+    """The scheduler's state of one replica."""
+
+    __slots__ = (
+        "failures",
+        "idle_at",
+        "planned_start",
+        "replica",
+        "seen_offset",
+        "settled_offset",
+        "tail",
+    )
+
+    def __init__(self, replica: Replica) -> None:
+        self.replica = replica
+        self.tail = Tail()
+        self.failures = Failures()
+        # The last stable offset in the latest pass, and in the one before. Only records below the
+        # latter are sealed, so that consumers that keep up never need a worker.
+        self.seen_offset = self.settled_offset = 0
+        # The log start offset at the last plan.
+        self.planned_start = 0
+        # The log start and end offsets, if the log had no work at its last inspection.
+        self.idle_at: tuple[int, int] | None = None
+
+
+class Sealing:
+    """Schedules the rolls and rewrites. It runs on the event loop."""
+
+    def __init__(self, replicas: Replicas, thread: Executor) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._thread = thread
+        self._rewriting = Rewriting(replicas.context, thread)
+        self._interval_ms = min(_INTERVAL_MS_MAX, replicas.context.config.seal_ms // 4)
+        self._watched: dict[LogKey, _Watched] = {}
+        self._to_plan: dict[LogKey, None] = {}
+        self._to_roll: dict[LogKey, None] = {}
+        self._to_rewrite = RewriteQueue()
+        self._found_work = asyncio.Event()
+        self._passes = 0
+
+    # Finding work
+
+    async def watch(self) -> None:
+        """Inspect the logs periodically until the task is cancelled."""
+        context = self._context
+        while True:
+            await asyncio.sleep(self._interval_ms / 1000)
+            if context.cluster.image.metadata_version >= SEALING_VERSION:
+                await self._inspect_all()
+
+    async def _inspect_all(self) -> None:
+        clock = self._context.clock
+        size_bytes, age_ms, failure, wall_ms = 0, 0, "", clock.wall_ms()
+        for count, watched in enumerate(await self._due_for_inspection(), start=1):
+            unsealed_bytes, appended_ms = self._inspect(watched)
+            size_bytes += unsealed_bytes
+            if appended_ms is not None:
+                age_ms = max(age_ms, wall_ms - appended_ms)
+            failure = failure or watched.failures.persistent_reason
+            if not count % _LOGS_PER_STEP:
+                await asyncio.sleep(0)
+        self._context.seal_backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
+        if self._to_plan or self._to_roll:
+            self._found_work.set()
+
+    async def _due_for_inspection(self) -> list[_Watched]:
+        self._passes += 1
+        turns = 1 + len(self._replicas.by_key) // _IDLE_LOGS_PER_PASS
+        current, due = {}, []
+        for count, replica in enumerate(list(self._replicas.by_key.values()), start=1):
+            if not count % (4 * _LOGS_PER_STEP):
+                await asyncio.sleep(0)
+            log = replica.log
+            if not (replica.settings.sealing or log.sealer.has_sealed) or log.failure:
+                continue
+            watched = self._watched.get(log.key)
+            if watched is None or watched.replica is not replica:
+                watched = _Watched(replica)
+            current[log.key] = watched
+            has_turn = not (count + self._passes) % turns
+            if has_turn or watched.idle_at != (log.start_offset, log.written_end_offset):
+                due.append(watched)
+        self._watched = current
+        return due
+
+    def _inspect(self, watched: _Watched) -> tuple[int, int | None]:
+        """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
+        replica, log = watched.replica, watched.replica.log
+        # The writer thread may advance these during the inspection.
+        offsets = log.start_offset, log.written_end_offset
+        watched.settled_offset = watched.seen_offset
+        watched.seen_offset = replica.last_stable_offset
+        may_have_work = log.sealer.may_have_work(
+            self._policy(watched), self._context.clock.wall_ms(), watched.settled_offset
+        )
+        if (may_have_work or watched.failures) and self._could_be_more_urgent(watched):
+            self._to_plan[log.key] = None
+        unsealed_bytes, appended_ms = 0, None
+        if replica.settings.sealing:
+            backlog = log.sealer.backlog()
+            unsealed_bytes = backlog.rolled_bytes + backlog.active_bytes
+            appended_ms = backlog.oldest_append_ms
+            if self._should_roll(watched, backlog):
+                self._to_roll[log.key] = None
+        is_busy = may_have_work or unsealed_bytes or watched.settled_offset != watched.seen_offset
+        watched.idle_at = None if is_busy or watched.failures else offsets
+        return unsealed_bytes, appended_ms
+
+    def _could_be_more_urgent(self, watched: _Watched) -> bool:
+        """Return False if a new plan would not advance the log in the queue."""
+        log = watched.replica.log
+        queued = self._to_rewrite.kind_of(log.key)
+        if queued is None or log.start_offset != watched.planned_start:
+            return True
+        return queued > RewriteKind.SEAL and log.sealer.backlog().rolled_bytes > 0
+
+    def _should_roll(self, watched: _Watched, backlog: Backlog) -> bool:
+        """While rolled segments wait, the active one grows, so a backlog yields large files. But a
+        roll also advances the recovery point, which may be all that they wait for."""
+        config, now_ms = self._context.config, self._context.clock.monotonic_ms()
+        log = watched.replica.log
+        base_offset = log.segments.active.base_offset
+        watched.tail.observe(base_offset, backlog.active_bytes, now_ms)
+        return (
+            (not backlog.rolled_bytes or log.recovery_point < base_offset)
+            and watched.tail.is_due(config.seal_bytes, config.seal_ms, now_ms)
+            and not watched.failures.delays(RewriteKind.SEAL, now_ms)
+        )
+
+    def _policy(self, watched: _Watched) -> SealPolicy:
+        """Leave out the rewrites that cannot run now, so that they do not hide the others."""
+        config = self._context.config
+        now_ms = self._context.clock.monotonic_ms()
+        has_space = not self._context.disk.refuses
+        merges = has_space and not watched.failures.delays(RewriteKind.MERGE, now_ms)
+        return SealPolicy(
+            seals=watched.replica.settings.sealing,
+            small_bytes=config.seal_bytes,
+            file_bytes=config.seal_file_bytes if has_space else config.seal_bytes,
+            disk_bytes=config.disk_reserve_bytes if merges else 0,
+            quiet_ms=config.seal_ms // QUIET_MS_PARTS,
+            parser_version=PARSER_VERSION,
+        )
+
+    # Doing the work
+
+    async def work(self) -> None:
+        """Roll and rewrite segments until the task is cancelled."""
+        while True:
+            await self._found_work.wait()
+            self._found_work.clear()
+            while self._to_plan or self._to_roll or self._to_rewrite:
+                keys, self._to_plan = self._to_plan, {}
+                for key in keys:
+                    await self._enqueue(key)
+                if self._to_roll:
+                    key = next(iter(self._to_roll))
+                    await self._roll(key)
+                    del self._to_roll[key]
+                if self._to_rewrite:
+                    await self._rewrite(self._to_rewrite.take())
+
+    def _find(self, key: LogKey) -> _Watched | None:
+        watched = self._watched.get(key)
+        if watched is None or watched.replica is not self._replicas.by_key.get(key):
+            return None
+        return watched if watched.replica.online else None
+
+    async def _enqueue(self, key: LogKey) -> None:
+        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+            # A log completes a large merge before it seals more, so such a merge is urgent too.
+            has_backlog = watched.replica.log.sealer.backlog().rolled_bytes > 0
+            self._to_rewrite.put(
+                key, min(plan.kind, RewriteKind.SEAL) if has_backlog else plan.kind
+            )
+
+    async def _plan(self, watched: _Watched) -> SealPlan | None:
+        """Return the rewrite of a log that may run now."""
+        replica, clock = watched.replica, self._context.clock
+        now_ms = clock.monotonic_ms()
+        watched.planned_start = replica.log.start_offset
+        end_offset = min(watched.settled_offset, replica.last_stable_offset)
+        job = partial(replica.log.sealer.plan, self._policy(watched), clock.wall_ms(), end_offset)
+        with self._reporting_failure(watched, RewriteKind.SEAL):
+            if plan := await run_job(self._thread, job):
+                return None if watched.failures.delays(plan.kind, now_ms) else plan
+            if replica.log.key not in self._to_roll:
+                watched.failures.clear_due(now_ms)
+        return None
+
+    async def _roll(self, key: LogKey) -> None:
+        if watched := self._find(key):
+            with self._reporting_failure(watched, RewriteKind.SEAL):
+                await self._rewriting.roll(watched.replica.log)
+
+    async def _rewrite(self, key: LogKey) -> None:
+        # The log may have changed while it waited, so it needs a new plan.
+        if (watched := self._find(key)) and (plan := await self._plan(watched)):
+            with self._reporting_failure(watched, plan.kind):
+                if await self._rewriting.rewrite(watched.replica.log, plan):
+                    self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
+                    watched.failures.clear(plan.kind)
+                    self._to_plan[key] = None
+
+    @contextmanager
+    def _reporting_failure(self, watched: _Watched, kind: RewriteKind) -> Iterator[None]:
+        try:
+            yield
+        except (LogGoneError, LogChangedError):
+            pass  # The next pass plans again.
+        except Exception as error:  # noqa: BLE001 - one log must not stop the sealing of the others
+            if not watched.failures.delays(kind, self._context.clock.monotonic_ms()):
+                self._note_failure(watched, kind, error)
+            # A rewrite that did not fit on the disk is no reason to reject appends.
+            if isinstance(error, StorageError) and not isinstance(error, DiskFullError):
+                watched.replica.note_failure(error)
+
+    def _note_failure(self, watched: _Watched, kind: RewriteKind, error: Exception) -> None:
+        context, state = self._context, watched.replica.state
+        context.counters.seal_failures += 1
+        cause = error.message if isinstance(error, ServiceError) else "see the broker's log"
+        reason = f"a job to {kind.name.lower()} segments keeps failing: {cause}"
+        delay_ms = watched.failures.add(
+            kind, reason, self._interval_ms, context.clock.monotonic_ms()
+        )
+        is_expected = isinstance(error, ServiceError | StorageError | OSError)
+        (_log.warning if is_expected else _log.exception)(
+            "a sealing job failed and will be retried",
+            topic=state.topic,
+            partition=state.number,
+            kind=kind.name.lower(),
+            reason=str(error),
+            delay_ms=delay_ms,
+        )

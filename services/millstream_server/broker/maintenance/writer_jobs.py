@@ -1,0 +1,25 @@
+"""Awaits a job of the writer thread."""
+
+import asyncio
+from collections.abc import Callable
+
+from millstream_server.runtime.system.interfaces import T
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.writer import DirectoryWriter
+
+
+async def run_on_writer(writer: DirectoryWriter, log: Log, job: Callable[[], T]) -> T | None:
+    """Run a job after everything that was submitted for the log so far. Raises StorageError."""
+    finished: asyncio.Future[T | None] = asyncio.get_running_loop().create_future()
+
+    def done(result: T | None, error: StorageError | None) -> None:
+        if finished.done():  # the caller was cancelled
+            return
+        if error is not None:
+            finished.set_exception(error)
+        else:
+            finished.set_result(result)
+
+    writer.run(log, job, done)
+    return await finished
