@@ -222,20 +222,21 @@ class LogRecovery:
 
     def _without_replaced(self, names: list[SegmentName]) -> list[SegmentName]:
         """Delete the segments that a rewritten segment has replaced, and return the others. A crash
-        either came before they were renamed for deletion, or lost the renames."""
+        either came before they were renamed for deletion, or lost the renames. Their Parquet files
+        are removed as orphans, once the log is known to be intact."""
         current, replaced = in_use(names)
         if replaced:
             # The replacement must be durable before the old segments are deleted.
             self._files.sync_directory(self._folder)
         for name in replaced:
-            self._listing.segment(name).remove()
+            Segment(self._files, self._folder, name).remove()
         return current
 
     def _remove_deleted(self, names: list[SegmentName]) -> list[SegmentName]:
         """Delete the segments below the log start offset, and return the others. They were renamed
         for deletion, but a crash lost the renames."""
         while len(names) > 1 and names[1].base_offset <= self._start_offset:
-            self._listing.segment(names[0]).remove()
+            Segment(self._files, self._folder, names[0]).remove()
             names = names[1:]
         return names
 
@@ -373,12 +374,10 @@ class LogRecovery:
                 return
 
     def _scan_segment(self, segment: Segment, file: File, size: int) -> None:
-        if isinstance(segment, SealedSegment) and (
-            self._listing.lacks_parquet_file(segment)
-            or segment.parquet_path == f"{self._folder}/{self._corrupt_name}"
-        ):
-            raise CorruptSegmentError(0, "the Parquet file is missing or corrupt")
-        for placed in scan_batches(file, segment.tail.position, size):
+        batches = scan_batches(file, segment.tail.position, size)
+        if isinstance(segment, SealedSegment):
+            batches = self._outline_batches(segment, batches)
+        for placed in batches:
             header = placed.header
             if header.base_offset != self._end_offset:
                 text = f"found offset {header.base_offset} instead of {self._end_offset}"
@@ -388,6 +387,19 @@ class LogRecovery:
             self._note_epoch(placed)
             self._end_offset = header.next_offset
             self._count(placed.end - placed.position)
+
+    def _outline_batches(
+        self, segment: SealedSegment, batches: Iterator[PlacedBatch]
+    ) -> Iterator[PlacedBatch]:
+        """Yield the batches up to the end offset in a sealed segment's name. Any later bytes remain
+        from an interrupted truncation."""
+        is_corrupt = segment.parquet_path == f"{self._folder}/{self._corrupt_name}"
+        if is_corrupt or self._listing.lacks_parquet_file(segment):
+            raise CorruptSegmentError(0, "the Parquet file is missing or corrupt")
+        while self._end_offset < segment.name.end_offset:
+            if (placed := next(batches, None)) is None:
+                raise CorruptSegmentError(segment.size, "unexpected end of file")
+            yield placed
 
     def _count(self, size: int) -> None:
         self._scanned_bytes += size

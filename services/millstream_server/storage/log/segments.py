@@ -203,9 +203,7 @@ class SegmentList:
         if not isinstance(last, SealedSegment):
             return
         if last.size:
-            last.take_truncated_name()
-            last.finish()
-            last.store.retire()
+            last.commit_truncation()
             kept.append(last)
         else:
             last.remove()

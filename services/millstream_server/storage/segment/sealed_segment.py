@@ -121,11 +121,24 @@ class SealedSegment(Segment):
         self.trimmed_offset = offset
         return False
 
-    def take_truncated_name(self) -> None:
-        """Durably put the end offset of a truncated outline into its name. Recovery would otherwise
-        discard later segments that begin below the old end offset. Raises OSError."""
+    def truncate(self, offset: int, interval: int) -> None:
+        """Move the tail back to ``offset``, in memory. ``commit_truncation`` or ``remove`` must
+        follow. Raises CorruptSegmentError and OSError."""
+        with self.store.writable() as file:
+            self.resume_indexes(file, offset, self.store.size, interval)
+
+    def commit_truncation(self) -> None:
+        """Durably end the outline at its tail, and close it. Raises OSError.
+
+        The new end offset goes into the name first. Recovery ignores the bytes beyond that offset,
+        so it cannot mistake an interrupted truncation for corruption.
+        """
         if self.tail.next_offset != self.name.end_offset:
             self._rename(self.name._replace(end_offset=self.tail.next_offset))
+        if self.store.size > self.size:
+            self.store.truncate(self.size)
+        self.finish()
+        self.store.retire()
 
     def remove(self) -> None:
         """Remove the outline durably, and then the other files. Raises OSError."""

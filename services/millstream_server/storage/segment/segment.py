@@ -36,6 +36,8 @@ _RECENT_BATCHES_MAX = 4096
 # If a search reads more headers than this, the index is ineffective and is rebuilt.
 _HOPS_MAX = 512
 _REBUILT_INTERVAL_BYTES = 4096
+# Index entries have 32-bit positions. Unsealing highly compressed records can exceed them.
+_INDEXED_POSITION_MAX = (1 << 32) - 1
 
 
 class Tail(Struct, frozen=True, gc=False):
@@ -178,7 +180,7 @@ class Segment:
 
     def _note(self, offset: int, position: int, max_ms: int, append_ms: int, interval: int) -> None:
         """Update the indexes, the timestamps and the latest positions for one batch."""
-        if position - self._indexed_position >= interval and position:
+        if position - self._indexed_position >= interval and 0 < position <= _INDEXED_POSITION_MAX:
             self.offset_index.add(OffsetEntry(offset, position))
             self.time_index.add(TimeEntry(offset, self.max_timestamp_ms, self.append_timestamp_ms))
             self._indexed_position = position
