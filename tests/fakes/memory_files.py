@@ -51,6 +51,16 @@ class Folder:
     # order, and a rename is atomic.
     folders: list[dict[str, "Folder"]] = field(default_factory=lambda: [{}])
 
+    def renamed(self) -> dict[str, Inode]:
+        """Return the durable files that have an unsynced new name with the same suffix. Files that
+        change their suffix are temporary or deleted, and programs must tolerate their loss."""
+        suffixes = {id(inode): posixpath.splitext(name)[1] for name, inode in self.durable.items()}
+        return {
+            name: inode
+            for name, inode in self.cached.items()
+            if name not in self.durable and suffixes.get(id(inode)) == posixpath.splitext(name)[1]
+        }
+
 
 class _Lock:
     def __init__(self, held: set[str], path: str) -> None:
@@ -193,6 +203,7 @@ class MemoryFiles:
                 kept = change
             folder.folders = [kept]
             left.update((posixpath.join(path, name), kept[name]) for name in sorted(kept))
+            renamed = folder.renamed()
             for name in sorted({*folder.cached, *folder.durable}):
                 choice = folder.cached if random.random() < keep else folder.durable
                 before = folder.durable.get(name)
@@ -202,6 +213,9 @@ class MemoryFiles:
                     inodes[id(after)] = after
                 elif before is not None:
                     del folder.durable[name]
+            for name, inode in renamed.items():
+                if id(inode) not in inodes:  # A rename is atomic, so it cannot lose both names.
+                    folder.durable[name] = inodes[id(inode)] = inode
             folder.cached = dict(folder.durable)
         for inode in inodes.values():
             inode.lose_power(random, keep)

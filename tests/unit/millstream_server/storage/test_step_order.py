@@ -1,5 +1,6 @@
 """The order in which each job changes the disk. What survives a crash depends on it."""
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.memory_files import MemoryFiles
+from tests.fakes.sealed_logs import append_lines, sealed_log
+from tests.fakes.sealing import seal
 from tests.fakes.storage import TOPIC_ID, Appender, begin_epoch, make_batch
 
 CHANGES = {"write", "truncate", "sync", "rename", "remove", "sync_directory", "drop_cache"}
@@ -28,7 +31,8 @@ def steps(files: MemoryFiles, job: Callable[[], object]) -> list[str]:
             continue
         name = path.removeprefix("/data/log").lstrip("/") or "directory"
         name = name.replace(f"{TOPIC_ID.hex()}-0", "log").replace("0" * 19, "")
-        if name.endswith(".tmp"):
+        name = re.sub(r"(-\d+-\d+)?-[0-9a-f]{12}\b", "", name).replace("0" * 18, "")
+        if name.endswith(".tmp") and "sealing" not in name:
             saving = operation == "rename"
             found += [f"save {name.removesuffix('.tmp')}"] if saving else []
         elif saving:
@@ -97,6 +101,36 @@ def test_recovery_point_and_start_are_saved_before_records_go(
 ) -> None:
     appender = four_segments()
     assert steps(appender.files, lambda: job(appender.log)) == expected.split(", ")
+
+
+def test_an_outline_gets_its_name_after_its_other_files_and_before_the_source_goes() -> None:
+    appender = Appender()
+    append_lines(appender, 2)
+    appender.log.sealer.roll()
+    found = steps(appender.files, lambda: seal(appender.log, roll=False))
+    swap = found.index("save identity")
+    for suffix in ("parquet", "search", "outline"):
+        name = f"log/sealing.{suffix}.tmp"
+        assert [step for step in found[:swap] if name in step][-1] == f"sync {name}"
+    assert found[swap + 1 :] == [
+        "rename log/sealing.parquet.tmp",
+        "rename log/sealing.search.tmp",
+        "sync log",
+        "rename log/sealing.outline.tmp",
+        "sync log",
+        "rename log/0.log",
+    ]
+
+
+def test_an_outline_is_renamed_before_it_is_truncated() -> None:
+    appender = sealed_log(2)
+    found = steps(appender.files, lambda: appender.log.truncate_to(2))
+    assert found[0] == "save log-points"
+    assert ", ".join(found[found.index("remove log/20.log") + 1 :]) == (
+        "sync log, remove log/10-20.outline, sync log, remove log/10-20.parquet,"
+        " remove log/10-20.search, sync log, sync log, rename log/0-10.outline, sync log,"
+        " truncate log/0-10.outline, sync log/0-10.outline, truncate log/2.log, sync log"
+    )
 
 
 def test_a_log_is_renamed_before_its_points_are_dropped() -> None:

@@ -8,6 +8,7 @@ from random import Random
 from typing import NamedTuple
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.storage.checkpoints.producer_snapshot import SNAPSHOT_SUFFIX
 from millstream_server.storage.log.log import Log
@@ -15,8 +16,11 @@ from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.markers import is_marker
 from millstream_server.storage.model.producers import APPEND
+from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy
 from tests.fakes.compacting import Keyed, Row, compact, keyed_batch
 from tests.fakes.killed_job import runs_to_its_end
+from tests.fakes.sealed_logs import parquet_offsets
+from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender
 from tests.fakes.transactional_logs import (
     batches_of,
@@ -42,6 +46,9 @@ class Written(NamedTuple):
 
 
 class World:
+    # Power fails within this many disk operations of a job.
+    JOB_OPERATIONS = 40
+
     def __init__(self, seed: int, seen: Counter[str]) -> None:
         self.random = random = Random(seed)
         self.seed, self.seen = seed, seen
@@ -168,7 +175,7 @@ class World:
     def lose_power(self) -> None:
         """Lose power, in most cases in the middle of a job."""
         job = self.random.choice((self.compact, self.compact, self.delete_records, self.retain))
-        runs_to_its_end(self.appender.files, self.random.randrange(40), job)
+        runs_to_its_end(self.appender.files, self.random.randrange(self.JOB_OPERATIONS), job)
         self.appender.files = self.appender.files.copy()
         self.appender.files.power_loss(self.random, keep=0.5)
         self.reopen()
@@ -254,6 +261,33 @@ class World:
         self.seen["removed marker"] += any(one >= self.log.start_offset for one in markers - stored)
 
 
+class SealingWorld(World):
+    """Seals the log instead of compacting it. With an odd seed, it alternates between the two."""
+
+    JOB_OPERATIONS = 150
+
+    def compact(self) -> None:
+        log, random = self.log, self.random
+        compacts = self.seed % 2 == 1 and random.random() < 0.3
+        log.configure(replace(self.config, compacted=compacts, segment_bytes=10**6))
+        policy = SealPolicy(file_bytes=random.choice((4000, 10**6)), quiet_ms=0)
+        self.seen.update(
+            kind.name for kind in seal(log, policy, high_watermark=self.high_watermark)
+        )
+        log.configure(self.config)
+        if compacts:
+            super().compact()
+
+    def check_records(self, start: int, stable: int) -> None:
+        super().check_records(start, stable)
+        sealed = [
+            offset
+            for offset, _, _ in committed_rows(self.log, self.high_watermark)
+            if self.log.segments.holding(offset).name.is_sealed
+        ]
+        assert [offset for offset in parquet_offsets(self.appender) if offset >= start] == sealed
+
+
 @pytest.mark.parametrize("first_seed", range(0, 40, 10))
 def test_readers_see_exactly_the_committed_records(first_seed: int) -> None:
     seen: Counter[str] = Counter()
@@ -265,3 +299,17 @@ def test_readers_see_exactly_the_committed_records(first_seed: int) -> None:
             raise
     assert seen["removed marker"]
     assert seen["deleted inside a transaction"]
+
+
+def test_sealing_keeps_exactly_the_committed_records() -> None:
+    seen: Counter[str] = Counter()
+    for seed in range(6):
+        try:
+            world = SealingWorld(seed, seen)
+            world.config = replace(world.config, retention_bytes=None if seed % 4 else 30_000)
+            world.restart()
+            world.run()
+        except Exception as error:
+            error.add_note(f"seed {seed}")
+            raise
+    assert all(seen[kind.name] for kind in RewriteKind if kind is not RewriteKind.REFRESH)
