@@ -112,7 +112,7 @@ class LogRange(_message.Message):
     end_offset: _builtins.int
     """The last stable offset. With an error it may be too low, and it is zero if this broker is not the leader."""
     size_bytes: _builtins.int
-    """The size of the log on the leader's disk."""
+    """The size of the log's batches. A sealed segment counts with its uncompressed size."""
     error: _errors_pb2.ErrorReason.ValueType
     """Unspecified on success."""
     message: _builtins.str
@@ -197,6 +197,7 @@ class SearchSpanRequest(_message.Message):
     SORT_BY_NANOS_FIELD_NUMBER: _builtins.int
     PROBES_FIELD_NUMBER: _builtins.int
     PROBE_HITS_ONLY_FIELD_NUMBER: _builtins.int
+    PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -229,6 +230,8 @@ class SearchSpanRequest(_message.Message):
     """Set `SearchHit.nanos`, and sort by it."""
     probe_hits_only: _builtins.bool
     """Try the probes only on the hits."""
+    probe_without_sample: _builtins.bool
+    """Try the probes on the hits and on their own candidates, but take no sample."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -263,10 +266,11 @@ class SearchSpanRequest(_message.Message):
         sort_by_nanos: _builtins.bool = ...,
         probes: _abc.Iterable[_builtins.str] | None = ...,
         probe_hits_only: _builtins.bool = ...,
+        probe_without_sample: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -471,6 +475,7 @@ class ScanTask(_message.Message):
 
     REQUEST_FIELD_NUMBER: _builtins.int
     SEGMENT_FIELD_NUMBER: _builtins.int
+    SEALED_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def request(self) -> Global___SearchSpanRequest:
         """The chunk."""
@@ -479,21 +484,52 @@ class ScanTask(_message.Message):
     def segment(self) -> Global___SegmentSource:
         """In a segment on the broker's disk."""
 
+    @_builtins.property
+    def sealed(self) -> Global___SealedSegmentSource:
+        """In a sealed segment on the broker's disk."""
+
     def __init__(
         self,
         *,
         request: Global___SearchSpanRequest | None = ...,
         segment: Global___SegmentSource | None = ...,
+        sealed: Global___SealedSegmentSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "segment", b"segment", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "sealed", b"sealed", "segment", b"segment", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment"]  # noqa: Y015
+    _WhichOneofReturnType_source: _TypeAlias = _typing.Literal["segment", "sealed"]  # noqa: Y015
     _WhichOneofArgType_source: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_source) -> _WhichOneofReturnType_source | None: ...
 
 Global___ScanTask: _TypeAlias = ScanTask  # noqa: Y015
+
+@_typing.final
+class SealedSegmentSource(_message.Message):
+    """The files of a sealed segment, as the operating system names them."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARQUET_PATH_FIELD_NUMBER: _builtins.int
+    INDEX_PATH_FIELD_NUMBER: _builtins.int
+    parquet_path: _builtins.bytes
+    """The Parquet file."""
+    index_path: _builtins.bytes
+    """The search index, which may be missing."""
+    def __init__(
+        self,
+        *,
+        parquet_path: _builtins.bytes = ...,
+        index_path: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index_path", b"index_path", "parquet_path", b"parquet_path"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SealedSegmentSource: _TypeAlias = SealedSegmentSource  # noqa: Y015
 
 @_typing.final
 class SegmentSource(_message.Message):
@@ -573,8 +609,11 @@ class ScanResult(_message.Message):
 
     RESPONSE_FIELD_NUMBER: _builtins.int
     UNREADABLE_FIELD_NUMBER: _builtins.int
+    NEEDS_REFRESH_FIELD_NUMBER: _builtins.int
     unreadable: _builtins.str
     """Why the source did not contain the expected records. It may have been deleted, compacted or corrupted."""
+    needs_refresh: _builtins.bool
+    """The scan was slower because the search index or the field columns are missing, corrupt or outdated."""
     @_builtins.property
     def response(self) -> Global___SearchSpanResponse:
         """The result of the scan."""
@@ -584,10 +623,11 @@ class ScanResult(_message.Message):
         *,
         response: Global___SearchSpanResponse | None = ...,
         unreadable: _builtins.str = ...,
+        needs_refresh: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["needs_refresh", b"needs_refresh", "outcome", b"outcome", "response", b"response", "unreadable", b"unreadable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_outcome: _TypeAlias = _typing.Literal["response", "unreadable"]  # noqa: Y015
     _WhichOneofArgType_outcome: _TypeAlias = _typing.Literal["outcome", b"outcome"]  # noqa: Y015

@@ -22,6 +22,8 @@ _NEEDS_MAX = 16
 _NAME_LENGTH_MAX = 500
 # After this many scans of a topic that could only take a sample, just its hits are probed.
 _SAMPLES_MAX = 8
+# Each sample of a sealed segment costs a decompression, and this many lines show a topic's fields.
+_SAMPLED_LINES_MAX = 256
 # While a search follows new records, fewer lines than this say too little about a topic.
 _FOLLOWED_LINES_MIN = 20
 _NAMES_MAX = 500
@@ -62,6 +64,7 @@ class Diagnosis:
         """Add the probes that no line has matched yet to the request for a scan."""
         topic = self._topics[request.topic]
         request.probe_hits_only = topic.samples >= _SAMPLES_MAX
+        request.probe_without_sample = topic.sampled_lines >= _SAMPLED_LINES_MAX
         request.probes.extend(
             probe
             for need, probe in self._probes.items()
@@ -82,7 +85,7 @@ class Diagnosis:
         asked = set(request.probes).intersection(self._probes.values())
         if undecided := asked.difference(results.matched, results.excluded):
             topic.open |= undecided
-            topic.samples += bool(results.sampled_lines)
+            topic.samples += bool(results.sampled_lines) or request.probe_without_sample
         if len(self._names) < _NAMES_MAX:
             self._names.update(results.fields)
             self._numeric_names.update(results.numeric_fields)

@@ -3,8 +3,8 @@
 Timestamps within a partition are not ordered, so every chunk has a *bound*: none of its records
 sorts before that timestamp. A hit is returned once it sorts before the bounds of all chunks that
 have not been scanned. The time index provides upper bounds, so a search for the newest hits reads
-little. It provides no lower bounds, so a search for the oldest hits first visits every chunk of its
-time range.
+little. Only sealed segments provide lower bounds, so a search for the oldest hits first visits
+every unsealed chunk of its time range.
 
 Partitions that were written at the same time all have hits waiting, so each scan asks only for its
 partition's share of the memory. If the waiting hits still exceed the limit, those that sort last

@@ -1,7 +1,9 @@
 """Divides a range of offsets into *chunks* that a search can skip by time or read in one piece."""
 
+from bisect import bisect_left, bisect_right
 from contextlib import suppress
 from itertools import pairwise
+from operator import attrgetter
 from typing import NamedTuple
 
 from millstream_server.storage.log.log_files import LogFiles
@@ -9,11 +11,13 @@ from millstream_server.storage.log.log_reader import SegmentReplacedError, raise
 from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
+from millstream_server.storage.segment.sealed_segment import SealedSegment
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
 # Each piece costs a search of the time index, so a large chunk is divided in several steps.
 _PIECES_MAX = 16
+_BASE_OFFSET = attrgetter("base_offset")
 
 
 class StoredChunk(NamedTuple):
@@ -25,6 +29,8 @@ class StoredChunk(NamedTuple):
     size_bytes: int
     #: An upper bound for its timestamps, or None if the time index has none.
     newest_ms: int | None
+    #: A lower bound for its timestamps. Only sealed segments have one.
+    oldest_ms: int | None = None
 
 
 class FileRange(NamedTuple):
@@ -35,13 +41,18 @@ class FileRange(NamedTuple):
     size_bytes: int
 
 
+#: Where a range of offsets is stored, or the smaller chunks that cover it. A sealed segment is not
+#: divided, because its index usually rules out most of it.
+Location = FileRange | SealedSegment | list[StoredChunk]
+
+
 class ChunkFinder:
     """Locates the chunks of one log. Only ``newest_ms`` may run on the event loop."""
 
     def __init__(self, files: LogFiles) -> None:
         self._files = files
 
-    def locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[StoredChunk]:
+    def locate(self, start: int, end: int, bytes_max: int) -> Location:
         """``Log.locate`` documents the result and the errors."""
         files = self._files
         while True:
@@ -67,12 +78,14 @@ class ChunkFinder:
             newest_ms = segment_ms if newest_ms is None else max(newest_ms, segment_ms)
         return newest_ms
 
-    def _locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[StoredChunk]:
+    def _locate(self, start: int, end: int, bytes_max: int) -> Location:
         files = self._files
         segments, generation, chunks = files.segments.all, files.generation, []
         if segments[0].base_offset > start:  # Retention deleted a segment after the range check.
             raise OffsetOutOfRangeError(start, files.local_start_offset, end)
-        for segment in segments:
+        first = bisect_right(segments, start, key=_BASE_OFFSET) - 1
+        for segment in segments[first : bisect_left(segments, end, key=_BASE_OFFSET)]:
+            sealed = segment if isinstance(segment, SealedSegment) else None
             low, high = max(start, segment.base_offset), min(end, segment.tail.next_offset)
             if low >= high:
                 continue
@@ -80,11 +93,13 @@ class ChunkFinder:
                 if segment is not segments[-1]:
                     segment.load_times(segment.tail.next_offset)
                 if (low, high) == (start, end):
-                    return self._in_segment(segment, start, end, bytes_max)
+                    return sealed or self._in_segment(segment, start, end, bytes_max)
             except (CorruptSegmentError, OSError) as error:
                 raise_read_failure(files, segment, low, generation, error)
-            size = segment.size * (high - low) // (segment.tail.next_offset - segment.base_offset)
-            chunks.append(StoredChunk(low, high, size, self._newest_ms(segment)))
+            offset_count = segment.tail.next_offset - segment.base_offset
+            size = segment.record_bytes * (high - low) // offset_count
+            oldest_ms = sealed.oldest_ms if sealed else None
+            chunks.append(StoredChunk(low, high, size, self._newest_ms(segment), oldest_ms))
         return chunks
 
     def _in_segment(

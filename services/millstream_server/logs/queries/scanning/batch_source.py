@@ -82,6 +82,10 @@ class BatchSource:
                 return None
         return first(times_ms, default=None)
 
+    def has_known_match(self, selection: Selection) -> bool:
+        """Return False, because a batch has no description of its lines."""
+        return False
+
     def _batches(
         self, group: range, selection: Selection
     ) -> Iterable[tuple[int, list[int] | None]]:

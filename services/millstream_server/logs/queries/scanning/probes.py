@@ -13,13 +13,20 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.queries.language.numbers import number_in
 from millstream_server.logs.queries.scanning.compiled import compiled
-from millstream_server.logs.queries.scanning.source import RecordSource, Selection, candidates_in
+from millstream_server.logs.queries.scanning.source import (
+    Decode,
+    RecordSource,
+    Selection,
+    candidates_in,
+)
 
 # The work for a line is its size, plus one of these amounts.
 _PARSING_WORK = 1000
 _SKIPPING_WORK = 20
 _SAMPLE_WORK_MAX = 1 << 20
 _CANDIDATES_WORK_MAX = 1 << 20
+# This covers a chunk of batches, but only a few row groups of a sealed segment.
+_DECODED_BYTES_MAX = 16 << 20
 _SAMPLE_LINES = 32
 _NAMES_MAX = 200
 _NAME_LENGTH_MAX = 100
@@ -44,11 +51,15 @@ class Probes:
 
     def finish(self, source: RecordSource, results: pb.ProbeResults) -> None:
         """Look for lines that match the remaining probes, and write the results."""
+        for text in list(self.pending):
+            if source.has_known_match(self._selection(text)):
+                del self.pending[text]
         if self.pending and not self._request.probe_hits_only and not self._begins_late(source):
             # A batch that cannot be decoded leaves the question open. If it may have hits, the scan
             # reports it.
             with suppress(ValueError):
-                self._sample(source, results)
+                if not self._request.probe_without_sample:
+                    self._sample(source, results)
                 self._examine_candidates(source, results)
         results.matched.extend(text for text in self._request.probes if text not in self.pending)
 
@@ -83,10 +94,22 @@ class Probes:
             elif self._work_left > 0:
                 results.excluded.append(text)
 
+    def _selection(self, query: str) -> Selection:
+        return Selection(self._offsets, self._times_ms, query, False)
+
+    def _blocks(self, source: RecordSource, query: str) -> Iterator[tuple[int, Decode]]:
+        """Yield the first blocks that may match. If there are more, no work is left."""
+        bytes_left = _DECODED_BYTES_MAX
+        for index, decode in source.blocks(self._selection(query)):
+            if bytes_left <= 0:
+                self._work_left = 0
+                return
+            bytes_left -= source.size_bytes(range(index, index + 1))
+            yield index, decode
+
     def _lines(self, source: RecordSource, query: str) -> Iterator[Line]:
         """Yield the candidates of a query that are in the time range, while work is left."""
-        selection = Selection(self._offsets, self._times_ms, query, False)
-        for sort_ms, _, _, _, fields in candidates_in(source.blocks(selection)):
+        for sort_ms, _, _, _, fields in candidates_in(self._blocks(source, query)):
             if sort_ms in self._times_ms:
                 self._work_left -= _PARSING_WORK + len(fields[3] or b"")
                 yield Line(self._request.topic, *fields[2:])

@@ -24,6 +24,7 @@ from millstream_server.logs.queries.scanning.source import (
     Selection,
     candidates_in,
 )
+from millstream_server.logs.queries.scanning.time_range import searched_times, unreturned_times
 
 # The rest of a chunk is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
@@ -32,10 +33,9 @@ _SCANS_PER_PIECE = 3
 # Locating the records of a large block can use up the time. A scan that is late still examines one
 # in this many of its records, which limits how often they are located.
 _LATE_SCANS_PER_BLOCK = 64
-_FAR_MS = 1 << 64
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
 _TIED_HITS_MIN = 8
-_SCAN_VERSION = 1
+SCAN_VERSION = 1
 
 
 def scan(
@@ -54,8 +54,14 @@ def scan(
         return pb.SearchSpanResponse(
             error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
             message=f"the leader cannot parse the query: {error}",
-            scan_version=_SCAN_VERSION,
+            scan_version=SCAN_VERSION,
         )
+
+
+def report_undecodable(response: pb.SearchSpanResponse, offset: int, reason: str) -> None:
+    """Note in a response that a batch can never be searched."""
+    response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
+    response.message = f"the batch at offset {offset} cannot be decoded: {reason}"
 
 
 class _Scan:
@@ -70,31 +76,25 @@ class _Scan:
         self._query, self._prefilter = compiled(request.query)
         self._backwards = request.newest_first
         self._results = Counts(request) if request.HasField("count") else Hits(request, self._query)
-        self._response = pb.SearchSpanResponse(scan_version=_SCAN_VERSION)
-        self._since_ms = request.since_ms if request.HasField("since_ms") else -_FAR_MS
-        self._until_ms = request.until_ms if request.HasField("until_ms") else _FAR_MS
-        self._probes = Probes(request, range(self._since_ms, self._until_ms))
-        if request.HasField("after"):
-            if self._backwards:
-                self._until_ms = min(self._until_ms, request.after.timestamp_ms + 1)
-            else:
-                self._since_ms = max(self._since_ms, request.after.timestamp_ms)
+        self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
+        self._times_ms = unreturned_times(request)
+        self._probes = Probes(request, searched_times(request))
 
     def run(self) -> pb.SearchSpanResponse:
-        response, source = self._response, self._source
+        request, response, source = self._request, self._response, self._source
         response.searched_bytes = source.size_bytes(range(source.block_count))
-        times_ms = range(self._since_ms, self._until_ms)
-        selection = Selection(self._offsets, times_ms, self._request.query, self._backwards)
+        count = request.count if request.HasField("count") else None
+        selection = Selection(self._offsets, self._times_ms, request.query, self._backwards, count)
         for index, decode in source.blocks(selection):
             stop = None
             try:
                 if (block := decode()) is not None:
                     stop = self._scan_block(block)
+                    self._count_others(block, stop)
             except ValueError as error:
                 offset = source.offsets(range(index, index + 1)).start
-                response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
-                response.message = f"the batch at offset {offset} cannot be decoded: {error}"
-            if stop is None and self._is_late():
+                report_undecodable(response, offset, str(error))
+            if stop is None and (self._results.is_full or self._is_late()):
                 offsets = source.offsets(range(index, index + 1))
                 stop = offsets.start if self._backwards else offsets.stop
             if stop is not None:
@@ -124,7 +124,9 @@ class _Scan:
             self._request.HasField("after") and (after.timestamp_ms, after.nanos) == (time_ms, 0)
         ):
             offsets = range(tied[0].start_offset, tied[-1].end_offset)
-            selection = Selection(offsets, range(time_ms, time_ms + 1), digits_of(time_ms), True)
+            selection = Selection(
+                offsets, range(time_ms, time_ms + 1), digits_of(time_ms), True, needs_nanos=True
+            )
             try:
                 for sort_ms, _, _, _, fields in candidates_in(self._source.blocks(selection)):
                     if self._is_late() or (sort_ms == time_ms and nanos_of(fields[3], time_ms)):
@@ -140,10 +142,11 @@ class _Scan:
         query, results, probes = self._query, self._results, self._probes
         topic, backwards = self._topic, self._backwards
         needs_lines = query is not None or results.needs_lines
+        since_ms, until_ms = self._times_ms.start, self._times_ms.stop
         excludes = self._prefilter.excludes
         examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
         for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
-            if not self._since_ms <= sort_ms < self._until_ms:
+            if not since_ms <= sort_ms < until_ms:
                 continue
             line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
             if line is not None and line.is_too_deep:
@@ -160,6 +163,15 @@ class _Scan:
                 return offset if backwards else offset + 1
         return None
 
+    def _count_others(self, block: Block, stop: int | None) -> None:
+        if block.count_others is not None and isinstance(self._results, Counts):
+            scanned = self._offsets
+            if stop is not None:
+                scanned = (
+                    range(stop, scanned.stop) if self._backwards else range(scanned.start, stop)
+                )
+            self._results.add_groups(block.count_others(scanned))
+
     def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
         """Yield the part of the chunk that is beyond the offset ``stop``, which lies in or next to
         the block ``index``."""
@@ -170,7 +182,10 @@ class _Scan:
             start, end, indexes = stop, request.end_offset, range(index, source.block_count)
         if start >= end:
             return
-        has_bounds = self._results.is_full and not request.HasField("count")
+        current = source.offsets(range(index, index + 1))
+        if current.stop <= start or end <= current.start:
+            indexes = indexes[:-1] if self._backwards else indexes[1:]
+        has_bounds = not request.HasField("count")
         scanned = max(1, request.end_offset - request.start_offset - (end - start))
         count = min(len(indexes), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
         for low, high in pairwise(len(indexes) * part // count for part in range(count + 1)):

@@ -7,11 +7,18 @@ others are hits, so the results do not depend on the source.
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Protocol
 
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.queries.scanning.counts import Groups
 from millstream_server.storage.batches.kafka_records import Fields
 
 #: The timestamp by which a record sorts, its own timestamp, its offset, its leader epoch, and its
 #: content. The deltas in ``Fields`` have no meaning here.
 Candidate = tuple[int, int, int, int, Fields]
+
+
+class UnreadableError(Exception):
+    """This replica's file is corrupt. In contrast, a ValueError of a decoder concerns one block,
+    which no replica can decode."""
 
 
 class Selection(NamedTuple):
@@ -21,6 +28,10 @@ class Selection(NamedTuple):
     times_ms: range
     query: str
     backwards: bool
+    #: If set, the source may count hits instead of yielding them.
+    count: SearchCounting | None = None
+    #: Only lines with a time finer than a millisecond are needed.
+    needs_nanos: bool = False
 
 
 class Block(NamedTuple):
@@ -30,6 +41,8 @@ class Block(NamedTuple):
     #: The records at the selected offsets that may be hits, in the direction of the scan. Iterating
     #: may raise ValueError.
     candidates: Iterator[Candidate]
+    #: Counts the hits that are not candidates, among the offsets that the scan has reached.
+    count_others: Callable[[range], Groups] | None = None
 
 
 # Returns None if the block has no hits after all. Raises ValueError if it cannot be decoded.
@@ -38,7 +51,7 @@ Decode = Callable[[], Block | None]
 
 class RecordSource(Protocol):
     """The committed records of one chunk, in blocks that are indexed in the order of their offsets.
-    The methods raise CorruptBatchError if the stored data is corrupt."""
+    The methods raise CorruptBatchError or UnreadableError if the stored data is corrupt."""
 
     block_count: int
 
@@ -46,7 +59,7 @@ class RecordSource(Protocol):
         """Return the offsets that some blocks cover, which may reach beyond the chunk."""
 
     def size_bytes(self, indexes: range) -> int:
-        """Return the stored size of some blocks."""
+        """Return the size of some blocks as batches."""
 
     def blocks(self, selection: Selection) -> Iterator[tuple[int, Decode]]:
         """Yield the index and the decoder of each block that may have hits, in the direction of the
@@ -57,6 +70,9 @@ class RecordSource(Protocol):
     ) -> int | None:
         """Return a timestamp before which none of the records that some blocks have at these
         offsets sorts, in the direction of the scan. Returns None if it is not known in time."""
+
+    def has_known_match(self, selection: Selection) -> bool:
+        """True if the source knows, without decoding a record, that a selected record matches."""
 
 
 def candidates_in(blocks: Iterable[tuple[int, Decode]]) -> Iterator[Candidate]:

@@ -1,0 +1,1 @@
+"""Scans sealed segments. Only a worker that receives one imports this package, and pyarrow."""

@@ -1,0 +1,106 @@
+"""Counts whole row groups by their summaries or columns, without reading a line."""
+
+from collections.abc import Iterator
+from itertools import groupby
+
+import numpy as np
+
+from millstream.v1.search_service_pb2 import SearchCounting
+from millstream_server.logs.columns.cells import Mask
+from millstream_server.logs.columns.summaries import CountSummaries
+from millstream_server.logs.queries.scanning.column_counts import count_rows, count_summaries
+from millstream_server.logs.queries.scanning.compiled import compiled
+from millstream_server.logs.queries.scanning.counts import Groups
+from millstream_server.logs.queries.scanning.sealed.rows import is_in_offsets, is_in_times, within
+from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
+from millstream_server.logs.queries.scanning.source import Selection
+from millstream_server.sealing.rows import schema
+
+# Each read has a fixed cost, so the columns of several row groups are read together.
+_GROUPS_PER_READ = 8
+# The counts of one step must fit into a response, and the broker adds them on its event loop.
+_LABELS_MAX = 10_000
+
+#: The last of some row groups, and their counts. None: the lines of this row group are needed.
+Step = tuple[int, Groups | None]
+
+
+def fields_of(selection: Selection) -> set[str]:
+    """Return the fields that a selection filters or counts by."""
+    term = compiled(selection.query)[0]
+    names = {condition.field.name for condition in term.conditions()} if term else set()
+    return names.union(() if selection.count is None else selection.count.fields)
+
+
+def fits(counts: Groups, count: SearchCounting) -> bool:
+    """True if the counts are few enough for one step of a scan."""
+    return len(counts) * max(1, len(count.fields)) <= _LABELS_MAX
+
+
+class GroupCounter:
+    """Counts for one scan."""
+
+    def __init__(self, segment: SearchedSegment, selection: Selection) -> None:
+        assert selection.count is not None
+        self._segment = segment
+        self._selection = selection
+        self._count = selection.count
+        self._term = compiled(selection.query)[0]
+        self._fields = fields_of(selection)
+        # If some row groups have lines that must be parsed, the next ones probably do too.
+        self._columns_suffice = True
+
+    def steps(self, groups: list[int]) -> Iterator[Step]:
+        """Divide the row groups into steps, in the given order."""
+        if not groups or (summaries := self._segment.count_summaries()) is None:
+            yield from self._by_columns(groups)
+            return
+        counts, done = self._summarized(summaries, groups)
+        for is_done, members in groupby(groups, done.__getitem__):
+            run = list(members)
+            if not is_done:
+                yield from self._by_columns(run)
+            elif len(run) == done.sum() and fits(counts, self._count):
+                yield run[-1], counts
+            else:
+                yield from self._by_summaries(summaries, run)
+
+    def _summarized(self, summaries: CountSummaries, groups: list[int]) -> tuple[Groups, Mask]:
+        stored, selection = self._segment.groups, self._selection
+        wanted = np.zeros(len(stored), bool)
+        wanted[groups] = [is_in_offsets(stored[group], selection.offsets) for group in groups]
+        return count_summaries(summaries, wanted, self._term, self._count, selection.times_ms)
+
+    def _by_summaries(self, summaries: CountSummaries, run: list[int]) -> Iterator[Step]:
+        counts = self._summarized(summaries, run)[0]
+        if len(run) == 1 or fits(counts, self._count):
+            yield run[-1], counts
+        else:
+            yield from self._by_summaries(summaries, run[: len(run) // 2])
+            yield from self._by_summaries(summaries, run[len(run) // 2 :])
+
+    def _by_columns(self, groups: list[int]) -> Iterator[Step]:
+        for start in range(0, len(groups), _GROUPS_PER_READ):
+            run = groups[start : start + _GROUPS_PER_READ]
+            if self._columns_suffice and (counts := self._from_columns(sorted(run))) is not None:
+                yield run[-1], counts
+            else:
+                self._columns_suffice = False
+                yield from ((group, None) for group in run)
+
+    def _from_columns(self, run: list[int]) -> Groups | None:
+        segment, offsets, times_ms = (
+            self._segment,
+            self._selection.offsets,
+            self._selection.times_ms,
+        )
+        stored = [segment.groups[group] for group in run]
+        table, sort_ms = segment.fields(run, self._fields), None
+        wanted = np.ones(table.row_count, bool)
+        if not all(is_in_offsets(group, offsets) for group in stored):
+            wanted &= within(segment.numbers(run, schema.OFFSET), offsets)
+        if self._count.interval_ms or not all(is_in_times(group, times_ms) for group in stored):
+            sort_ms = segment.numbers(run, schema.SORT_TIME)
+            wanted &= within(sort_ms, times_ms)
+        counts, left = count_rows(table, wanted, sort_ms, self._term, self._count)
+        return counts if fits(counts, self._count) and not left.any() else None

@@ -1,0 +1,126 @@
+"""Reads the files of a sealed segment during one scan.
+
+The search index and the field columns only save work. If they cannot be used, they rule out
+nothing, and the segment needs a refresh.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from functools import cached_property, lru_cache
+from typing import Any, TypeVar
+
+import pyarrow as pa
+
+from millstream_server.logs.columns.arrow import from_arrow, stored_names
+from millstream_server.logs.columns.schema import Column
+from millstream_server.logs.columns.summaries import CountSummaries, ValueSummaries
+from millstream_server.logs.columns.table import FieldTable
+from millstream_server.logs.index.lookup import TextLookup
+from millstream_server.logs.index.reader import RangeReader, SearchIndex, UnusableIndexError
+from millstream_server.logs.line.version import PARSER_VERSION
+from millstream_server.logs.queries.scanning.compiled import compiled
+from millstream_server.logs.queries.scanning.index_lookup import lookup_for
+from millstream_server.logs.queries.scanning.source import UnreadableError
+from millstream_server.sealing.derived import (
+    COUNT_SUMMARIES,
+    VALUE_SUMMARIES,
+    field_columns,
+    read_summaries,
+)
+from millstream_server.sealing.parquet.reader import Recent, SealedFile
+from millstream_server.sealing.rows.buffers import Numbers, numbers_of
+from millstream_server.sealing.rows.schema import Rows
+from millstream_server.storage.sealed.manifest import CorruptFileError
+
+T = TypeVar("T")
+# Decoded summaries take up to about this many times the memory of their bytes.
+_SUMMARY_GROWTH = 12
+_ENTRY_BYTES = 4096
+
+
+class SearchedSegment:
+    """A Parquet file and its search index. The methods raise UnreadableError and OSError."""
+
+    def __init__(self, file: SealedFile, index: RangeReader | None, summaries: Recent[Any]) -> None:
+        self._file = file
+        self._summaries = summaries
+        self.groups = file.groups
+        self.groups_in = file.groups_in
+        self.has_current_parser = file.manifest.parser_version == PARSER_VERSION
+        self._index = None
+        if index is not None:
+            with suppress(UnusableIndexError):
+                self._index = SearchIndex(index, file.id)
+        self.needs_refresh = (
+            self._index is None or self._index.is_outdated or not self.has_current_parser
+        )
+
+    def read(self, groups: Sequence[int], names: Collection[str], *, cached: bool = False) -> Rows:
+        """Return columns of some row groups. Only a single row group can be cached."""
+        try:
+            if cached:
+                return self._file.read_cached(groups[0], tuple(names))
+            return self._file.read_groups(groups, names)
+        except CorruptFileError as error:
+            raise UnreadableError(str(error)) from error
+
+    def numbers(self, groups: Sequence[int], name: str) -> Numbers:
+        """Return a record column of integers."""
+        return numbers_of(self.read(groups, (name,))[name])
+
+    def fields(self, groups: Sequence[int], names: Collection[str]) -> FieldTable:
+        """Return the cells of those fields that have a column."""
+        if not (columns := self.columns_for(names)):
+            return FieldTable(sum(self.groups[group].row_count for group in groups), {})
+        arrays = self.read(groups, stored_names(columns))
+        return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]))
+
+    def columns_for(self, names: Collection[str]) -> list[Column]:
+        """Return the columns that the file has for some fields."""
+        return [column for column in self._columns if column.field in names] if names else []
+
+    def may_match(self, query: str, groups: list[int]) -> list[int]:
+        """Return the row groups that neither the summaries nor the bitmaps rule out."""
+        term = compiled(query)[0]
+        if term is None or self._index is None or not groups:
+            return groups
+        if any(term.conditions()) and (values := self._summary(VALUE_SUMMARIES, ValueSummaries)):
+            is_possible = term.decide(values).possible.tolist()
+            groups = [group for group in groups if is_possible[group]]
+        try:
+            return _lookup(query).candidates(self._index, groups)
+        except UnusableIndexError:
+            self.needs_refresh = True
+            return groups
+
+    def count_summaries(self) -> CountSummaries | None:
+        """Return the stored counts of all row groups, if they are usable."""
+        return self._summary(COUNT_SUMMARIES, CountSummaries)
+
+    @cached_property
+    def _columns(self) -> list[Column]:
+        try:
+            return field_columns(self._file) or []
+        except CorruptFileError as error:
+            raise UnreadableError(str(error)) from error
+
+    def _summary(self, kind: str, decode: Callable[[list[bytes]], T]) -> T | None:
+        def load() -> tuple[T, int]:
+            if self._index is None or (sections := read_summaries(self._index, kind)) is None:
+                raise UnusableIndexError("the summaries are missing or outdated")
+            return decode(sections), _SUMMARY_GROWTH * sum(map(len, sections)) + _ENTRY_BYTES
+
+        if not self.has_current_parser:
+            return None
+        try:
+            summaries: T = self._summaries.get((self._file.id, kind), load)
+        except UnusableIndexError:
+            self.needs_refresh = True
+            return None
+        return summaries
+
+
+@lru_cache(maxsize=64)
+def _lookup(query: str) -> TextLookup:
+    term = compiled(query)[0]
+    return lookup_for(term.required() if term else ())
