@@ -40,7 +40,7 @@ from millstream_server.broker.replicas.runs import (
 from millstream_server.broker.replicas.sealed_checks import verify_sealed
 from millstream_server.storage.batches.aborted_batches import Aborted, AbortedBatches
 from millstream_server.storage.batches.kafka_batches import unwrap
-from millstream_server.storage.log.chunks import FileRange, StoredChunk
+from millstream_server.storage.log.chunks import Location
 from millstream_server.storage.log.sealed_reads import UnfilledError
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
@@ -236,7 +236,7 @@ class Reader:
 
     async def locate(
         self, replica: Replica, start_offset: int, end_offset: int, bytes_max: int
-    ) -> FileRange | list[StoredChunk]:
+    ) -> Location:
         """Call ``Log.locate`` for offsets below the last stable offset. Raises ServiceError."""
         assert end_offset <= self.end_offset(replica, READ_COMMITTED)
         locate = partial(replica.log.locate, start_offset, end_offset, bytes_max)

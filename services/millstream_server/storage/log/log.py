@@ -23,7 +23,7 @@ from millstream_server.storage.checkpoints.folder_checkpoints import (
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
 from millstream_server.storage.log.append_times import AppendTimes
-from millstream_server.storage.log.chunks import ChunkFinder, FileRange, StoredChunk
+from millstream_server.storage.log.chunks import ChunkFinder, Location
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
 from millstream_server.storage.log.log_reader import LogReader
@@ -376,11 +376,9 @@ class Log(LogFiles):
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
         return TimestampSearch(self, progress).find_newest(end_offset)
 
-    def locate(
-        self, start_offset: int, end_offset: int, bytes_max: int
-    ) -> FileRange | list[StoredChunk]:
+    def locate(self, start_offset: int, end_offset: int, bytes_max: int) -> Location:
         """Return where a non-empty range of offsets is stored. If it takes more than ``bytes_max``
-        in several batches, or lies in several segments, return smaller chunks that cover it.
+        in unsealed batches, or lies in several segments, return smaller chunks that cover it.
         The thread and errors are as for ``find_offset``."""
         return ChunkFinder(self).locate(start_offset, end_offset, bytes_max)
 
