@@ -17,6 +17,7 @@ from millstream_server.logs.columns.notes import (
     IRREGULAR_NOTE,
     NO_NOTE,
     Note,
+    Value,
     joined_cell,
     spelled,
     split_cell,
@@ -51,12 +52,16 @@ def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
     arrays, noted = [], {}
     for column in columns:
         codes, distinct = table.columns[column.field]
-        parts = [split_cell(cell, column.kind) for cell in distinct]
-        arrays.append(pa.array([value for value, _ in parts], _TYPES[column.kind]).take(codes))
-        if any(note is not NO_NOTE for _, note in parts):
-            note_codes, notes = _numbered([IRREGULAR_NOTE, NO_NOTE, *(note for _, note in parts)])
-            note_codes[note_codes >= _NOTES_MAX] = 0
-            noted[column.field] = note_codes[2:].take(codes), notes
+        values: list[Value] = [None] * len(distinct)
+        note_codes, notes = np.zeros(len(distinct), np.intp), {NO_NOTE: 0}
+        for code in np.flatnonzero(np.bincount(codes)).tolist():
+            values[code], note = split_cell(distinct[code], column.kind)
+            if note is not NO_NOTE:
+                note = note if note in notes or len(notes) < _NOTES_MAX else IRREGULAR_NOTE
+                note_codes[code] = notes.setdefault(note, len(notes))
+        arrays.append(pa.array(values, _TYPES[column.kind]).take(codes))
+        if len(notes) > 1:
+            noted[column.field] = note_codes.take(codes), list(notes)
     return [*arrays, _notes_array(table.row_count, noted)] if columns else []
 
 

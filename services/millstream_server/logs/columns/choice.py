@@ -30,7 +30,7 @@ _ID_NAME = re.compile(r"(?:(?:^|[-_.])(?i:id|uuid|port)|[a-z]I[dD])$")
 # Numbers that are mostly larger than this are times or ids.
 _QUANTITY_MAX = 1e9
 _CORE_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
-_NO_CANDIDATES = {*STANDARD_FIELDS, "time", "message", "exception", "trace_id", "span_id"}
+_NO_CANDIDATES = {*STANDARD_FIELDS, "time", "message", "exception", "pid", "trace_id", "span_id"}
 _GOLDEN_RATIO = (5**0.5 - 1) / 2
 
 

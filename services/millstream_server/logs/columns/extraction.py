@@ -22,8 +22,8 @@ from millstream_server.logs.line.formats.json_object import Number
 
 Headers = Sequence[tuple[str, bytes | None]]
 
-# The decoded objects of this many lines fit into the processor's cache.
-_BLOCK_LINES = 1024
+# Larger blocks are slower, because their decoded objects do not fit into the processor's cache.
+_BLOCK_LINES = 2048
 _SCALARS = {str, int, Number}
 
 
@@ -57,7 +57,7 @@ def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = Fals
         if not only_plain_json:
             shapes += shapes_of({start + at: parsed[start + at] for at in sorted(doubtful)})
         for shape in shapes:
-            indexes = np.fromiter(shape.rows, np.intp, len(shape.rows))
+            indexes = np.array(shape.rows) if doubtful else np.arange(start, start + len(values))
             for builder in builders:
                 builder.add(shape, indexes, parsed.__getitem__)
     return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
@@ -94,14 +94,15 @@ class _Results:
 class _ColumnBuilder:
     def __init__(self, field: Field, header_codes: Integers, header_lists: list[Headers]) -> None:
         self.field = field
-        self._is_level = field.is_level
         self._zero_id = ZERO_IDS.get(field.name)
         self._header_codes = header_codes
         own = [
             tuple([header for header in headers if header[0] in field.header_names])
             for headers in header_lists
         ]
-        self._headers = own if any(own) else None
+        # Headers that all lines share are not an input.
+        self._headers = own if len(set(own)) > 1 else own[:1]
+        self._may_be_verbatim = not (field.is_level or any(own))
         self._codes = np.zeros(len(header_codes), np.int32)
         self._distinct: dict[Cell, int] = {IRREGULAR: 0}
         self._results: dict[Hashable, _Results] = defaultdict(_Results)
@@ -112,10 +113,10 @@ class _ColumnBuilder:
     def add(self, shape: Shape, rows: Integers, line_at: Callable[[int], Line]) -> None:
         """Fill the rows of a shape."""
         inputs = shape.inputs(self.field)
-        results = self._results[shape.formats, *(origin for origin, _ in inputs)]
-        columns = [values for _, values in inputs]
-        if self._headers:
+        origins, columns = [origin for origin, _ in inputs], [values for _, values in inputs]
+        if len(self._headers) > 1:
             columns.append(list(map(self._headers.__getitem__, self._header_codes[rows].tolist())))
+        results = self._results[shape.formats, *origins]
         # Without any inputs, the first line stands for all.
         columns = columns or [[None]]
         keys = columns[0] if len(columns) == 1 else list(zip(*columns, strict=True))
@@ -123,7 +124,12 @@ class _ColumnBuilder:
         codes = np.fromiter(map(known.get, keys, repeat(-1)), np.int32, len(keys))
         if unknown := np.flatnonzero(codes < 0).tolist():
             new_keys = list(map(keys.__getitem__, unknown))
-            for key, index in dict(zip(new_keys, unknown, strict=True)).items():
+            examples = dict(zip(new_keys, unknown, strict=True))
+            if ... in results.verbatim:  # Most new values are numbers, which need few checks.
+                for key in [key for key in examples if type(key) is int and abs(key) < 1 << 64]:
+                    known[key] = distinct.setdefault(str(key), len(distinct))
+                    del examples[key]
+            for key, index in examples.items():
                 text, pattern = self._only_value(key, len(columns))
                 cell: Cell = text
                 if text is None or pattern not in results.verbatim:
@@ -142,9 +148,13 @@ class _ColumnBuilder:
             text = str(key) if type(key) in _SCALARS else None
         else:
             texts = {str(value) for value in key if type(value) in _SCALARS}
-            has_header = self._headers and key[-1]
-            text = texts.pop() if len(texts) == 1 and not has_header else None
+            text = texts.pop() if len(texts) == 1 else None
             pattern = tuple([... if type(value) in _SCALARS else value for value in key])
-        if text is None or self._is_level or text == self._zero_id or not fits_cell(text):
+        if (
+            text is None
+            or not self._may_be_verbatim
+            or text == self._zero_id
+            or not fits_cell(text)
+        ):
             return None, None
         return text, pattern

@@ -81,7 +81,7 @@ def _wrappers(objects: Objects) -> Iterator[int]:
 def _with_fields_in_message(fields: Sequence[Field], objects: Objects) -> Iterator[int]:
     """Yield the lines whose message may name a field, or has a format that may supply a field which
     the object lacks."""
-    lacking = [field for field in fields if field.is_in_formats and not _all_have(field, objects)]
+    is_lacking = any(field.is_in_formats and not _all_have(field, objects) for field in fields)
     for key in objects.keys.intersection(MESSAGE_KEYS):
         messages = objects.inputs(key)
         texts = [text for text in set(messages) if isinstance(text, str)]
@@ -90,7 +90,7 @@ def _with_fields_in_message(fields: Sequence[Field], objects: Objects) -> Iterat
             for text in texts
             if ("=" in text or "{" in text) and any(field.may_be_named_in(text) for field in fields)
         }
-        if lacking:
+        if is_lacking:
             doubtful.update(text for text in texts if recognize(visible_text(text)))
         if doubtful:
             yield from compress(count(), map(doubtful.__contains__, messages))

@@ -6,8 +6,9 @@ The methods raise the errors of ``millstream.record``, which are ValueErrors.
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import repeat
 
-from millstream.record import BatchHeader, Columns
+from millstream.record import BatchHeader
 from millstream.v1.record_pb2 import HeaderColumns, Records
 from millstream_server.runtime.rpc.protobuf_fields import delimited_tag, fields
 from millstream_server.storage.batches import kafka_records
@@ -42,7 +43,16 @@ class BatchRecords:
         possibly others at these offsets. Without positions, yield all records at the offsets."""
         columns = columns_of(bytes(self._payload), self._header)
         indexes = _indexes(self._header, columns.offset_deltas, offsets)
-        return (_fields(columns, index) for index in (reversed(indexes) if backwards else indexes))
+        keys, values, times, headers, deltas = columns
+        part, direction = slice(indexes.start, indexes.stop), -1 if backwards else 1
+        return zip(
+            times[part][::direction] if times else repeat(0),
+            deltas[part][::direction] if deltas else indexes[::direction],
+            keys[part][::direction] if keys else repeat(None),
+            values[part][::direction] if values else repeat(None),
+            headers[part][::direction] if headers else repeat(()),
+            strict=False,
+        )
 
     def time_deltas_ms(self, offsets: range) -> Sequence[int]:
         """Return the timestamp deltas of the records at these offsets."""
@@ -58,17 +68,6 @@ def _indexes(header: BatchHeader, offset_deltas: Sequence[int] | None, offsets: 
         return range(len(deltas))
     return range(
         bisect_left(deltas, offsets.start - base), bisect_left(deltas, offsets.stop - base)
-    )
-
-
-def _fields(columns: Columns, index: int) -> Fields:
-    keys, values, times, headers, offsets = columns
-    return (
-        times[index] if times else 0,
-        offsets[index] if offsets else index,
-        keys[index] if keys else None,
-        values[index] if values else None,
-        headers[index] if headers else (),
     )
 
 

@@ -22,8 +22,8 @@ def count_rows(
 ) -> tuple[Groups, Mask]:
     """Count the wanted rows that match. Also returns the rows that were left out because their
     lines must be parsed. Only a count with an interval needs ``sort_ms``."""
-    countable, possible = _countable(table, wanted, query, count)
-    return _groups(table, countable, sort_ms, None, count), possible & ~countable
+    countable, possible = countable_rows(table, wanted, query, count)
+    return groups_of(table, countable, sort_ms, None, count), possible & ~countable
 
 
 def count_summaries(
@@ -37,17 +37,17 @@ def count_summaries(
     these row groups."""
     first_ms, last_ms, row_groups = summaries.first_ms, summaries.last_ms, summaries.row_groups
     overlaps = (last_ms >= times_ms.start) & (first_ms < times_ms.stop)
-    countable, possible = _countable(summaries.table, overlaps, query, count)
+    countable, possible = countable_rows(summaries.table, overlaps, query, count)
     countable &= (first_ms >= times_ms.start) & (last_ms < times_ms.stop)
     if count.interval_ms:
         countable &= _buckets(first_ms, count) == _buckets(last_ms, count)
     done = wanted.copy()
     done[row_groups[possible & ~countable]] = False
     countable &= done[row_groups]
-    return _groups(summaries.table, countable, first_ms, summaries.counts, count), done
+    return groups_of(summaries.table, countable, first_ms, summaries.counts, count), done
 
 
-def _countable(
+def countable_rows(
     table: FieldTable, wanted: Mask, query: Term | None, count: SearchCounting
 ) -> tuple[Mask, Mask]:
     """Return the wanted rows that match and whose labels are known, and those that may match."""
@@ -58,13 +58,14 @@ def _countable(
     return countable, wanted & possible
 
 
-def _groups(
+def groups_of(
     table: FieldTable,
     counted: Mask,
     sort_ms: Integers | None,
     weights: Integers | None,
     count: SearchCounting,
 ) -> Groups:
+    """Count some countable rows. With ``weights``, each row stands for that many lines."""
     rows = np.flatnonzero(counted)
     columns = [table.cells(field) for field in count.fields]
     keys = [cells.codes.take(rows) for cells in columns]
