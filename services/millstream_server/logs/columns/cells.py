@@ -65,13 +65,14 @@ def cell_of(field: Field, line: Line) -> Cell:
         return IRREGULAR
     rank = line_rank(line, field)[0] if field.is_level else None
     shown = field.shown_texts(line) if rank is None else [LEVELS[rank][0].upper()]
-    texts = set(field.texts(line))
+    texts = set(map(str, field.texts(line)))  # A Number is a subclass, which cannot be encoded.
     if len(shown) > 1 or len(texts) > _TEXTS_MAX or not all(map(fits_cell, texts)):
         return IRREGULAR
     # The rank of a cell is that of its value.
     if field.is_level and rank is None and shown and rank_of(shown[0]) is not None:
         return IRREGULAR
-    return as_cell(Readings(shown[0] if shown else None, tuple(sorted(texts)), field.exists(line)))
+    value = str(shown[0]) if shown else None
+    return as_cell(Readings(value, tuple(sorted(texts)), field.exists(line)))
 
 
 def fits_cell(text: str) -> bool:

@@ -8,7 +8,11 @@ from datetime import UTC
 import pytest
 
 from millstream_server.logs.line.fields import Field, Line
-from millstream_server.logs.line.formats.table import TEXT_FORMATS
+from millstream_server.logs.line.formats.table import (
+    TEXT_FORMAT_PART,
+    TEXT_FORMAT_START,
+    TEXT_FORMATS,
+)
 from millstream_server.logs.line.layers import LAYERS_MAX, recognize
 from millstream_server.logs.line.levels import LEVEL, level_name
 from millstream_server.logs.line.line_time import line_time_ns
@@ -73,3 +77,20 @@ def test_recognizing_a_sample_that_turns_into_a_long_repetition_finishes(row):
     text = row.samples[0].text
     for word in re.finditer(r"\S+\s*", text):
         recognize(text[: word.start()] + word[0] * (2_000_000 // len(word[0])))
+
+
+def test_the_quick_check_for_a_format_accepts_every_text_that_has_one():
+    chance, matched = random.Random(1), 0
+    patterns = [re.compile(row.pattern, re.ASCII | re.DOTALL) for row in TEXT_FORMATS]
+    times = ("2026-01-31-12.00.00", "260131 120000", "20260131T120000", "20260131-120000")
+    texts = [sample.text for row in TEXT_FORMATS for sample in row.samples]
+    texts += [f"{start}{time} INFO up" for time in times for start in ("", "web ")]
+    texts += ["panicked at cart", "Unhandled exception. Tea", "shop.StockException"]
+    for sample in texts * 40:
+        text = sample
+        for sign in chance.sample(':[<|"^=.-', chance.randrange(9)):
+            text = text.replace(sign, chance.choice(("", " ", ".")))
+        if any(pattern.match(text) for pattern in patterns):
+            matched += 1
+            assert re.match(TEXT_FORMAT_START, text) or re.search(TEXT_FORMAT_PART, text), text
+    assert matched > 500
