@@ -9,6 +9,7 @@ from typing import Any
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from msgspec.structs import replace
 
+from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
@@ -47,6 +48,7 @@ INTERNAL_SERVICES = (
     REPLICATION_SERVICE,
     TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
+    DISK_SERVICE,
 )
 
 

@@ -13,6 +13,10 @@ from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.disk_space.limit import DiskLimit
+from millstream_server.broker.disk_space.metrics import DiskMetrics
+from millstream_server.broker.disk_space.monitor import DiskMonitor
+from millstream_server.broker.disk_space.servicer import DISK_SERVICE, DiskServicer
 from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.forwarding.peers import Peers
@@ -108,6 +112,7 @@ class BrokerApp:
         self._team = ThreadTeam("log-sync") if executor is None else None
         self.counters = BrokerCounters()
         self._metrics = BrokerMetrics(metrics, self.counters, identity)
+        self._registry = metrics
         self._dial = dial
         self._peers = Peers(NodeChannels(dial))
         self.directory = LogDirectory(
@@ -276,10 +281,17 @@ class BrokerApp:
             self.offsets,
             self.path,
         )
-        self._usage = OwnUsage(self.replicas)
+        self._watch_disk()
+        self._usage = OwnUsage(self.replicas, self._disk_monitor)
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)
+
+    def _watch_disk(self) -> None:
+        self._disk_servicer = DiskServicer(self.replicas, self.offsets)
+        self._disk_limit = limit = DiskLimit(self.replicas, self._peers, self._disk_servicer)
+        self._disk_monitor = monitor = DiskMonitor(self.replicas, self._peers, limit)
+        self._registry.register(DiskMetrics(self.replicas.context.disk, monitor, limit))
 
     def _search_context(self, routing: Routing) -> SearchContext:
         config = self._config
@@ -305,6 +317,7 @@ class BrokerApp:
         table.add(MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers))
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)
+        table.add(DISK_SERVICE, self._disk_servicer)
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""
@@ -320,6 +333,8 @@ class BrokerApp:
             asyncio.create_task(self._reconciler.run(), name="broker-follows-image"),
             asyncio.create_task(self._upkeep.run(), name="broker-upkeep"),
             asyncio.create_task(self._upkeep.free_disk(), name="broker-frees-disk"),
+            asyncio.create_task(self._disk_monitor.run(), name="broker-watches-disk"),
+            asyncio.create_task(self._disk_limit.run(), name="broker-limits-disk"),
             asyncio.create_task(Scrub(self.replicas).run(), name="broker-scrubs"),
             asyncio.create_task(self._compacting.run(), name="broker-compacts"),
             asyncio.create_task(self._sealing.watch(), name="broker-watches-unsealed"),

@@ -1,7 +1,7 @@
 """The rules that assess the health of a cluster. A broker applies them for `DescribeHealth`.
 
 This module does no I/O. The command line imports it without the server's dependencies, so it uses
-only the standard library, ``redundancy`` and ``time_formats``.
+only the standard library, ``redundancy`` and ``runtime.text``.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -11,6 +11,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from millstream_metadata.partitions.redundancy import Layout
+from millstream_server.runtime.text.quantities import counted, format_size
 from millstream_server.runtime.text.time_formats import format_duration
 
 _EXAMPLES_MAX = 3
@@ -42,6 +43,10 @@ class Code(StrEnum):
     NO_CONTROLLER = "NO_CONTROLLER"
     VOTER_DISCONNECTED = "VOTER_DISCONNECTED"
     DISK_REJECTS_WRITES = "DISK_REJECTS_WRITES"
+    DISK_REJECTS_TOPICS = "DISK_REJECTS_TOPICS"
+    DISK_FILLING = "DISK_FILLING"
+    DISK_LIMIT_EXCEEDED = "DISK_LIMIT_EXCEEDED"
+    SEALING_STUCK = "SEALING_STUCK"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
     UNDER_MIN_ISR = "UNDER_MIN_ISR"
     UNDER_REPLICATED = "UNDER_REPLICATED"
@@ -119,6 +124,21 @@ class RetentionFacts(NamedTuple):
     configured: Mapping[int, int]
 
 
+class DiskFacts(NamedTuple):
+    """The state of a broker's disk. ``DiskReport`` in usage_service.proto describes the fields."""
+
+    node_id: int
+    total_bytes: int
+    free_bytes: int
+    is_filling: bool = False
+    full_in_ms: int | None = None
+    growing_topics: Sequence[str] = ()
+    rejected_topics: Sequence[str] = ()
+    limit_bytes: int = 0
+    limit_obstacle: str = ""
+    sealing_obstacle: str = ""
+
+
 class ClusterFacts(NamedTuple):
     """Everything that the rules look at."""
 
@@ -138,6 +158,7 @@ class ClusterFacts(NamedTuple):
     #: The brokers whose records show that log.retention.ms was lowered, if ``retention`` is empty
     #: because of the metadata version.
     overdue_broker_ids: Collection[int] = ()
+    disks: Sequence[DiskFacts] = ()
 
 
 class Counts(NamedTuple):
@@ -171,7 +192,15 @@ def find_problems(
     count all partitions, but name only the topics for which ``may_name`` is true."""
     down = {node.node_id for node in facts.nodes if node.fenced}
     partitions = facts.partitions
+    writable = [disk for disk in facts.disks if disk.node_id not in facts.disk_problems]
     advice = [
+        *(
+            _filling(disk, may_name)
+            for disk in writable
+            if disk.is_filling and not disk.rejected_topics
+        ),
+        *(_above_limit(disk) for disk in facts.disks if disk.limit_obstacle),
+        *(_not_sealing(disk) for disk in facts.disks if disk.sealing_obstacle),
         *_check_transactions(partitions, may_name),
         *_check_retention(facts),
         *_check_voters(facts),
@@ -191,6 +220,7 @@ def find_problems(
             )
             for node_id, reason in sorted(facts.disk_problems.items())
         ),
+        *(_rejecting(disk, may_name) for disk in writable if disk.rejected_topics),
         *_check_partitions(
             Code.LEADERLESS_PARTITIONS,
             Severity.CRITICAL,
@@ -261,6 +291,52 @@ def _check_quorum(facts: ClusterFacts, down: set[int]) -> list[Finding]:
         findings.append(Finding(Code.NO_CONTROLLER, Severity.CRITICAL, text))
     disconnected = set(facts.disconnected_voter_ids) - down
     return findings + _warn(Code.VOTER_DISCONNECTED, disconnected, "metadata node", "not connected")
+
+
+def _rejecting(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
+    count = len(disk.rejected_topics)
+    topics = counted(count, "fast-growing topic")
+    topics += _examples(filter(may_name, disk.rejected_topics), count)
+    text = f"{_disk_use(disk)}, so writes to {topics} are rejected: {_disk_remedy(disk)}"
+    return Finding(Code.DISK_REJECTS_TOPICS, Severity.CRITICAL, text, (disk.node_id,))
+
+
+def _filling(disk: DiskFacts, may_name: Callable[[str], bool]) -> Finding:
+    text = _disk_use(disk)
+    if disk.full_in_ms is not None:
+        text += f", and will be full in {_roughly(disk.full_in_ms)}"
+    if named := list(islice(filter(may_name, disk.growing_topics), _EXAMPLES_MAX)):
+        text += f" (growing fastest: {', '.join(named)})"
+    text += f": {_disk_remedy(disk)}"
+    return Finding(Code.DISK_FILLING, Severity.WARNING, text, (disk.node_id,))
+
+
+def _disk_use(disk: DiskFacts) -> str:
+    used, free = 1 - disk.free_bytes / disk.total_bytes, format_size(disk.free_bytes)
+    return f"the disk of broker {disk.node_id} is {used:.0%} full ({free} free)"
+
+
+def _disk_remedy(disk: DiskFacts) -> str:
+    limit = "lower the disk limit" if disk.limit_bytes else "set log.retention.disk.percent"
+    return f"run `millstream topic trim`, lower the retention, or {limit}"
+
+
+def _roughly(duration_ms: int) -> str:
+    for unit, unit_ms in (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000)):
+        if duration_ms >= 2 * unit_ms:
+            return f"about {counted(round(duration_ms / unit_ms), unit)}"
+    return "less than 2 minutes"
+
+
+def _above_limit(disk: DiskFacts) -> Finding:
+    limit = format_size(disk.limit_bytes)
+    text = f"broker {disk.node_id} cannot keep its disk limit of {limit}: {disk.limit_obstacle}"
+    return Finding(Code.DISK_LIMIT_EXCEEDED, Severity.WARNING, text, (disk.node_id,))
+
+
+def _not_sealing(disk: DiskFacts) -> Finding:
+    text = f"on broker {disk.node_id}, {disk.sealing_obstacle}"
+    return Finding(Code.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
 
 
 def _check_transactions(

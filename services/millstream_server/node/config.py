@@ -370,6 +370,18 @@ class NodeConfig(BaseModel):
         "Default retention.bytes of topics, per partition; -1: no limit.",
         ge=-1,
     )
+    log_retention_disk_bytes: int = _key(
+        "log.retention.disk.bytes",
+        -1,
+        "Limit for the total size of this broker's replicas. Above it, the oldest records of the "
+        "largest log topics are deleted from all replicas; -1: no limit.",
+    )
+    log_retention_disk_percent: int = _key(
+        "log.retention.disk.percent",
+        -1,
+        "Like log.retention.disk.bytes, in percent of the disk's size. The lower limit applies. "
+        "80 is recommended if the broker has the disk to itself; -1: no limit.",
+    )
     log_retention_check_interval_ms: int = _key(
         "log.retention.check.interval.ms",
         30_000,
@@ -675,6 +687,22 @@ class NodeConfig(BaseModel):
     def _check_address(cls, value: str) -> str:
         if value:
             split_address(value)
+        return value
+
+    @field_validator("log_retention_disk_bytes")
+    @classmethod
+    def _check_disk_bytes(cls, value: int) -> int:
+        if value != -1 and value < 1_000_000:
+            raise ValueError("must be at least 1000000 bytes, or -1 for no limit")
+        return value
+
+    @field_validator("log_retention_disk_percent")
+    @classmethod
+    def _check_disk_percent(cls, value: int) -> int:
+        if value != -1 and not 1 <= value <= 90:
+            raise ValueError(
+                "must be from 1 to 90, because a fuller disk rejects writes, or -1 for no limit"
+            )
         return value
 
     @field_validator("syslog_timezone")

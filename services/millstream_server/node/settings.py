@@ -204,6 +204,8 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         log_topics=log_topics(config),
         replica_lag_time_ms_max=config.replica_lag_time_max_ms,
         retention_interval_ms=config.log_retention_check_interval_ms,
+        disk_bytes_max=max(0, config.log_retention_disk_bytes) or None,
+        disk_percent_max=max(0, config.log_retention_disk_percent) or None,
         scrub_interval_ms=max(1000, config.log_scrub_interval_ms)
         if config.log_scrub_interval_ms > 0
         else None,

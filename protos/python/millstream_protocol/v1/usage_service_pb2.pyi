@@ -44,25 +44,83 @@ class GetBrokerUsageResponse(_message.Message):
 
     USAGE_FIELD_NUMBER: _builtins.int
     HAS_OVERDUE_RECORDS_FIELD_NUMBER: _builtins.int
+    DISK_FIELD_NUMBER: _builtins.int
     has_overdue_records: _builtins.bool
     """See `RetentionReport`, which a cluster below metadata version 6 cannot store."""
     @_builtins.property
     def usage(self) -> _monitoring_service_pb2.BrokerUsage:
         """The figures."""
 
+    @_builtins.property
+    def disk(self) -> Global___DiskReport:
+        """How the disk fills. Brokers of version 0.3.0 leave it unset."""
+
     def __init__(
         self,
         *,
         usage: _monitoring_service_pb2.BrokerUsage | None = ...,
         has_overdue_records: _builtins.bool = ...,
+        disk: Global___DiskReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk", "has_overdue_records", b"has_overdue_records", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetBrokerUsageResponse: _TypeAlias = GetBrokerUsageResponse  # noqa: Y015
+
+@_typing.final
+class DiskReport(_message.Message):
+    """The facts about a broker's disk that the health check uses."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_FILLING_FIELD_NUMBER: _builtins.int
+    FULL_IN_MS_FIELD_NUMBER: _builtins.int
+    GROWING_TOPIC_IDS_FIELD_NUMBER: _builtins.int
+    REJECTED_TOPIC_IDS_FIELD_NUMBER: _builtins.int
+    LIMIT_BYTES_FIELD_NUMBER: _builtins.int
+    LIMIT_OBSTACLE_FIELD_NUMBER: _builtins.int
+    SEALING_OBSTACLE_FIELD_NUMBER: _builtins.int
+    is_filling: _builtins.bool
+    """True if little space is left, or if the logs will fill the disk within hours."""
+    full_in_ms: _builtins.int
+    """Estimated milliseconds until the disk is full. Unset: the logs hardly grow."""
+    limit_bytes: _builtins.int
+    """The limit for the total size of the logs, bytes. 0: none."""
+    limit_obstacle: _builtins.str
+    """Why the broker cannot keep that limit. Empty if it can."""
+    sealing_obstacle: _builtins.str
+    """Why sealing makes no progress. Empty if it does."""
+    @_builtins.property
+    def growing_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Ids of the topics that cause the growth, fastest first."""
+
+    @_builtins.property
+    def rejected_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """Ids of the topics that have used up their share of the remaining space."""
+
+    def __init__(
+        self,
+        *,
+        is_filling: _builtins.bool = ...,
+        full_in_ms: _builtins.int | None = ...,
+        growing_topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
+        rejected_topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
+        limit_bytes: _builtins.int = ...,
+        limit_obstacle: _builtins.str = ...,
+        sealing_obstacle: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__full_in_ms: _TypeAlias = _typing.Literal["full_in_ms"]  # noqa: Y015
+    _WhichOneofArgType__full_in_ms: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__full_in_ms) -> _WhichOneofReturnType__full_in_ms | None: ...
+
+Global___DiskReport: _TypeAlias = DiskReport  # noqa: Y015
 
 @_typing.final
 class GetReplicaUsageRequest(_message.Message):

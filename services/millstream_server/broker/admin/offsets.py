@@ -174,12 +174,18 @@ class Offsets:
             raise ServiceError(
                 Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {latest}"
             )
-        epoch = replica.state.leader_epoch
-        start = await self._delete_before(replica, before)
-        await until_deleted(self._context, replica, before, epoch)
+        start = await self.delete_in_isr(replica, before)
         return pb.RecordDeletionResult(
             topic=topic.name, partition=deletion.partition, log_start_offset=start
         )
+
+    async def delete_in_isr(self, replica: Replica, before: int) -> int:
+        """Delete committed records of a partition that this broker leads, and return the log start
+        offset once the whole ISR has deleted them. Raises ServiceError."""
+        epoch = replica.state.leader_epoch
+        start = await self._delete_before(replica, before)
+        await until_deleted(self._context, replica, before, epoch)
+        return start
 
     async def _delete_before(self, replica: Replica, before: int) -> int:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()

@@ -3,6 +3,7 @@
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import disk_service_pb2_grpc as disk_pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_protocol.v1 import usage_service_pb2_grpc as usage_pb_grpc
@@ -36,6 +37,10 @@ class Peers:
     def usage_stub(self, image: Image, node_id: int) -> "usage_pb_grpc.UsageServiceAsyncStub":
         """Stub of a broker that reports its usage. Raises as ``stub`` does."""
         return usage_pb_grpc.UsageServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def disk_stub(self, image: Image, node_id: int) -> "disk_pb_grpc.DiskServiceAsyncStub":
+        """Stub of a leader that acts for this broker's disk. Raises as ``stub`` does."""
+        return disk_pb_grpc.DiskServiceStub(self._channels.to(node_id, _address(image, node_id)))
 
     def disconnect(self, node_id: int) -> None:
         """Close the connection to a broker. The next call opens a new connection."""

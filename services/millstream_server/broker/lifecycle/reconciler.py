@@ -344,6 +344,8 @@ class Reconciler:
         # Until the replica leads or follows, its responses use the image's newest epochs.
         replica.state.resign(state)
         self._replicas.by_key[key] = replica
+        if log.retention.has_deleted_offsets:  # A restart may have interrupted a trim.
+            self._context.directory.retention_due.add(log.key)
         return replica
 
     def _configure(self, replica: Replica, topic: TopicState) -> None:

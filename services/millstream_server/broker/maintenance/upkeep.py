@@ -60,9 +60,7 @@ class Upkeep:
         now_ms = context.clock.monotonic_ms()
         context.writer.maintain(now_ms)
         self._reconciler.try_again()
-        usage = await run_job(self._thread, context.directory.disk_usage)
-        self._metrics.disk_usage = usage
-        context.disk.note_usage(usage)
+        self._metrics.disk_usage = await context.disk.read_usage(self._thread)
         due = now_ms - self._retained_ms >= context.config.retention_interval_ms
         soon = context.directory.retention_due
         keys: list[tuple[bytes, int]] = [soon.pop() for _ in range(len(soon))]
@@ -122,7 +120,10 @@ class Upkeep:
                 replica.deliver([])
                 self._retain(replica)
 
-        job = partial(log.retain, context.clock.wall_ms(), replica.state.high_watermark)
+        # A follower that has sealed less than its leader is larger, and would delete too much.
+        by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
+        now_ms, end_offset = context.clock.wall_ms(), replica.state.high_watermark
+        job = partial(log.retain, now_ms, end_offset, by_size=by_size)
         context.writer.run(log, job, done)
 
     async def answered(self) -> None:

@@ -1,6 +1,6 @@
 """Applies the health rules to the image and to what the other nodes report, without I/O."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -8,8 +8,11 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState
+from millstream_metadata.metadata_version import RETENTION_VERSION
+from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
+    DiskFacts,
     NodeFacts,
     PartitionFacts,
     RetentionFacts,
@@ -35,7 +38,7 @@ class NodeReports(NamedTuple):
     disks: Mapping[int, DescribeLogDirsResponse]
     silent_broker_ids: Collection[int]
     transaction_ages_ms: Mapping[tuple[bytes, int], int]
-    overdue_broker_ids: Collection[int]
+    usage: Mapping[int, GetBrokerUsageResponse]
 
 
 def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
@@ -73,7 +76,36 @@ def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
             RetentionFacts(name, applied, image.retention.configured(name))
             for name, applied in image.retention.applied().items()
         ],
-        overdue_broker_ids=reports.overdue_broker_ids,
+        # From this version on, the metadata stores the retention reports.
+        overdue_broker_ids=[
+            node_id
+            for node_id, response in reports.usage.items()
+            if response.has_overdue_records and image.metadata_version < RETENTION_VERSION
+        ],
+        disks=[
+            _disk_facts(image, response)
+            for node_id, response in sorted(reports.usage.items())
+            if response.usage.node_id == node_id and response.usage.disk_total_bytes
+        ],
+    )
+
+
+def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
+    def names(topic_ids: Iterable[bytes]) -> list[str]:
+        return [image.topics[topic_id].name for topic_id in topic_ids if topic_id in image.topics]
+
+    usage, disk = response.usage, response.disk
+    return DiskFacts(
+        usage.node_id,
+        usage.disk_total_bytes,
+        usage.disk_free_bytes,
+        is_filling=disk.is_filling,
+        full_in_ms=disk.full_in_ms if disk.HasField("full_in_ms") else None,
+        growing_topics=names(disk.growing_topic_ids),
+        rejected_topics=sorted(names(disk.rejected_topic_ids)),
+        limit_bytes=disk.limit_bytes,
+        limit_obstacle=disk.limit_obstacle,
+        sealing_obstacle=disk.sealing_obstacle,
     )
 
 

@@ -8,9 +8,9 @@ from itertools import starmap
 from millstream.v1 import monitoring_service_pb2 as public
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as pb
+from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
@@ -27,7 +27,8 @@ PARTITIONS_PER_STEP = 250
 class OwnUsage:
     """Samples the traffic of this broker, and describes its disk and its replicas."""
 
-    def __init__(self, replicas: Replicas) -> None:
+    def __init__(self, replicas: Replicas, monitor: DiskMonitor) -> None:
+        self._monitor = monitor
         self._replicas = replicas
         self._context = context = replicas.context
         self._traffic = TrafficHistory(context.counters.topics, context.clock.monotonic_ms())
@@ -45,7 +46,7 @@ class OwnUsage:
         """Return the disk and the traffic of this broker."""
         context = self._context
         try:
-            total, free = await run_job(context.reads, context.directory.disk_usage)
+            total, free = await context.disk.read_usage(context.reads)
         except OSError as error:
             failure = f"broker {context.node_id} cannot read its disk: {error}"
             usage = public.BrokerUsage(node_id=context.node_id, failure=failure)
@@ -59,7 +60,9 @@ class OwnUsage:
                 history=self._traffic.samples,
             )
         overdue = context.cluster.retention.report.has_overdue_records
-        return pb.GetBrokerUsageResponse(usage=usage, has_overdue_records=overdue)
+        return pb.GetBrokerUsageResponse(
+            usage=usage, has_overdue_records=overdue, disk=self._monitor.report()
+        )
 
     async def get_replica_usage(
         self, request: pb.GetReplicaUsageRequest, caller: Caller

@@ -12,7 +12,6 @@ from millstream.v1 import monitoring_service_pb2 as pb
 from millstream.v1.broker_service_pb2 import DescribeLogDirsRequest, DescribeLogDirsResponse
 from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState, TopicState
-from millstream_metadata.metadata_version import RETENTION_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
 from millstream_server.broker.forwarding.peers import Peers
@@ -135,16 +134,16 @@ class MonitoringServicer:
             method = self._peers.stub(image, node.node_id).DescribeLogDirs
             return await forward(method, _DISK_ONLY, None, TIMEOUT_S)
 
-        quorum, (disks, _), ages_ms, overdue_ids = await asyncio.gather(
+        quorum, (disks, _), ages_ms, (usage, _) = await asyncio.gather(
             self._describe_quorum(),
             ask_each(_brokers(image), ask),
             self._transaction_ages(image),
-            self._brokers_with_overdue_records(image),
+            self._ask_for_usage(image),
         )
         # Another broker responds if the advertised address is really that broker's.
         own = {node_id: disk for node_id, disk in disks.items() if disk.node_id == node_id}
         silent_ids = {node.node_id for node in _brokers(image) if not node.fenced} - own.keys()
-        return NodeReports(quorum, own, silent_ids, ages_ms, overdue_ids)
+        return NodeReports(quorum, own, silent_ids, ages_ms, usage)
 
     async def _transaction_ages(self, image: Image) -> dict[tuple[bytes, int], int]:
         """Return the age of each partition's oldest open transaction. A broker that does not
@@ -163,17 +162,16 @@ class MonitoringServicer:
             for partition in response.partitions
         }
 
-    async def _brokers_with_overdue_records(self, image: Image) -> list[int]:
-        """Ask the brokers, if the metadata cannot store their retention reports yet."""
-        if image.metadata_version >= RETENTION_VERSION:
-            return []
+    async def _ask_for_usage(
+        self, image: Image
+    ) -> tuple[dict[int, usage_pb.GetBrokerUsageResponse], dict[int, str]]:
+        request = usage_pb.GetBrokerUsageRequest()
 
         async def ask(node: NodeState) -> usage_pb.GetBrokerUsageResponse:
             method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
-            return await forward(method, usage_pb.GetBrokerUsageRequest(), None, TIMEOUT_S)
+            return await forward(method, request, None, TIMEOUT_S, if_unimplemented=TOO_OLD)
 
-        responses, _ = await ask_each(_brokers(image), ask)
-        return [node_id for node_id, usage in responses.items() if usage.has_overdue_records]
+        return await ask_each(_brokers(image), ask)
 
     async def _describe_quorum(self) -> DescribeQuorumResponse:
         try:
@@ -183,13 +181,8 @@ class MonitoringServicer:
             return DescribeQuorumResponse()  # which the rules report as a quorum without a leader
 
     async def _collect_broker_usage(self) -> pb.DescribeBrokerUsageResponse:
-        image, request = self._plane.image, usage_pb.GetBrokerUsageRequest()
-
-        async def ask(node: NodeState) -> pb.BrokerUsage:
-            method = self._peers.usage_stub(image, node.node_id).GetBrokerUsage
-            return (await forward(method, request, None, TIMEOUT_S, if_unimplemented=TOO_OLD)).usage
-
-        found, failures = await ask_each(_brokers(image), ask)
+        responses, failures = await self._ask_for_usage(self._plane.image)
+        found = {node_id: response.usage for node_id, response in responses.items()}
         for node_id, failure in failures.items():
             found[node_id] = pb.BrokerUsage(node_id=node_id, failure=f"broker {node_id} {failure}")
         return pb.DescribeBrokerUsageResponse(brokers=[found[node_id] for node_id in sorted(found)])

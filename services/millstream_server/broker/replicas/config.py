@@ -128,6 +128,10 @@ class BrokerConfig(Struct, frozen=True):
     # of the disk. Free space is checked every second, and after this many appended bytes.
     disk_reserve_bytes: int = 64 * _MIB
     disk_look_after_bytes: int = 16 * _MIB
+    # The limit for the total size of the logs, in bytes and in percent of the disk. It is off by
+    # default, because it deletes records.
+    disk_bytes_max: int | None = None
+    disk_percent_max: int | None = None
     # How often writes to a full disk are retried.
     disk_retry_ms: int = 1_000
     # How long a stopping broker waits for pending appends, and then for leaderships to move.

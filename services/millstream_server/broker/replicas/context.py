@@ -57,7 +57,7 @@ class BrokerContext:
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``
         self.call_later = loop.call_later
-        self.disk = Disk(config, clock, directory, reads)
+        self.disk = Disk(config, clock, directory, writer, reads)
         self.cold_reads = ColdReads()
         self.conversions = Conversions(config.conversion_cache_bytes)
         self.expiry = AppendExpiry(

@@ -170,7 +170,7 @@ class Replica:
         """Like ``append``, for a marker. It may use the disk's reserve, because an open transaction
         stalls the partition's consumers."""
         context, state, data = self._context, self.state, marker_batch(marker)
-        context.disk.reserve_space(len(data), essential=True)
+        context.disk.reserve_space(len(data), state, essential=True)
         try:
             batches = [IncomingBatch(data, parse_header(data))]
             staged = self.log.stage(batches, state.leader_epoch, context.clock.wall_ms())
@@ -222,7 +222,7 @@ class Replica:
         context, state, log, settings = self._context, self.state, self.log, self.settings
         if settings.log_append_time != settings.original_log_append_time:
             batches = [retyped(batch) for batch in batches]
-        context.disk.reserve_space(size, essential=self.internal)
+        context.disk.reserve_space(size, state, essential=self.internal)
         try:
             context.writer.admit(size)
             staged = log.stage(batches, state.leader_epoch, context.clock.wall_ms())

@@ -355,7 +355,7 @@ class FollowedPartition:
                     not run.batches[0].header.record_count
                     and all(is_marker(batch.header) for batch in run.batches)
                 )
-                self._context.disk.reserve_space(size, essential=essential)
+                self._context.disk.reserve_space(size, self.replica.state, essential=essential)
                 staged = log.stage_as_follower(run.batches)
             except StorageError as error:
                 self._storage_failed(error)

@@ -77,7 +77,7 @@ class Log(LogFiles):
         self.writer = LogWriter(self)
         self._reader = LogReader(self)
         self._cleaner = LogCleaner(self, times, state.compacted)
-        self._retention = LogRetention(self, self.writer, self._cleaner, times)
+        self.retention = LogRetention(self, self.writer, self._cleaner, times)
         self.sealer = LogSealer(self, self.writer, self._cleaner, times)
         self._truncation = LogTruncation(self, self._cleaner, times)
         # The offset that the next staged record will get. Used on the event loop.
@@ -393,7 +393,7 @@ class Log(LogFiles):
         Raises DirectoryOfflineError."""
         self.writer.flush()
 
-    def retain(self, now_ms: int, end_offset: int) -> int:
+    def retain(self, now_ms: int, end_offset: int, *, by_size: bool = True) -> int:
         """Apply time-based and size-based retention, and return the number of bytes removed.
 
         No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
@@ -401,22 +401,22 @@ class Log(LogFiles):
         the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
         ``failure``.
         """
-        return self._retention.retain(now_ms, end_offset)
+        return self.retention.retain(now_ms, end_offset, by_size=by_size)
 
     def expired(self, config: LogConfig, now_ms: int) -> Expired:
         """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""
-        return self._retention.expired(config, now_ms)
+        return self.retention.expired(config, now_ms)
 
     @property
     def is_trimming(self) -> bool:
         """True while ``retain`` is trimming the oldest segment, which takes several calls."""
-        return self._retention.trim is not None
+        return self.retention.trimmer.is_copying
 
     def delete_before(self, offset: int) -> int:
         """Durably advance the log start offset to ``offset`` and delete the segments below it.
         Returns the new log start offset. Raises OffsetOutOfRangeError if ``offset`` is above the
         written end offset."""
-        return self._retention.delete_before(offset)
+        return self.retention.delete_before(offset)
 
     # -- compaction -------------------------------------------------------------------------------
     def plan_compaction(

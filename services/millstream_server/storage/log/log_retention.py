@@ -1,34 +1,38 @@
 """Deletes the oldest records of a log, for retention and for DeleteRecords.
 
 ``model/retention.py`` decides which segments are due. The new log start offset is always durable
-before a record is deleted.
+before a record is deleted. ``segment_trim.py`` then removes the deleted records that share a
+segment with retained ones. All sizes are bytes on disk.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
+from itertools import takewhile
 from typing import TypeVar
 
-import structlog
+from msgspec.structs import replace
 
 from millstream_server.storage.log.append_times import AppendTimes
 from millstream_server.storage.log.log_cleaner import LogCleaner
 from millstream_server.storage.log.log_files import LogFiles
 from millstream_server.storage.log.log_writer import LogWriter
-from millstream_server.storage.log.segment_trim import SegmentTrim, batch_at
+from millstream_server.storage.log.segment_trim import SegmentTrimmer
 from millstream_server.storage.model.config import LogConfig
-from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
+from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
 from millstream_server.storage.model.retention import (
     Expired,
+    LogPart,
     SegmentFacts,
     excess_bytes_max,
     last_append_ms,
     start_after_retention,
 )
 from millstream_server.storage.model.snapshot import Snapshot
+from millstream_server.storage.segment.batch_spans import BatchSpans
 from millstream_server.storage.segment.scan import CorruptSegmentError
 from millstream_server.storage.segment.segment import Segment
 
-_log = structlog.get_logger()
 # The maximum number of segments that one call of ``retain`` checks. Appends wait while the files of
 # these segments are renamed.
 _RETAINED_AT_ONCE = 64
@@ -44,56 +48,47 @@ class LogRetention:
     ) -> None:
         self._files = files
         self._writer = writer
-        self._cleaner = cleaner
         self._times = times
-        # The trim of the oldest segment, while one is in progress.
-        self.trim: SegmentTrim | None = None
+        self.trimmer = SegmentTrimmer(files, writer, cleaner)
 
-    def retain(self, now_ms: int, end_offset: int) -> int:
-        """Delete the segments that are due, or else trim the oldest segment if that is due. Returns
+    @property
+    def has_deleted_offsets(self) -> bool:
+        """True if the oldest segment begins below the log start offset. Any thread may read it."""
+        return self._files.segments.all[0].base_offset < self._files.start_offset
+
+    def retain(self, now_ms: int, end_offset: int, *, by_size: bool) -> int:
+        """Delete the records that are due, and run a step of trimming the oldest segment. Returns
         the number of bytes removed."""
         files = self._files
         files.check()
-        self._roll_if_due(now_ms)
-        before = files.segments.size_bytes
-        rolled = files.segments.all[:-1]
-        start = start_after_retention(
-            (
-                self._facts(rolled, number, now_ms)
-                for number in range(len(rolled))[:_RETAINED_AT_ONCE]
-            ),
-            before,
-            files.config,
-            start_offset=files.start_offset,
-            end_offset=end_offset,
-            now_ms=now_ms,
-        )
-        if start > files.start_offset or (rolled and rolled[0].tail.next_offset <= start):
-            self._advance_start(start)
-        else:
-            self._trim_oldest(end_offset)
-        return before - files.segments.size_bytes
+        config = files.config if by_size else replace(files.config, retention_bytes=None)
+        try:
+            self._roll_if_due(now_ms)
+            before = files.segments.size_bytes
+            rolled = files.segments.all[:-1]
+            numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
+            facts = (self._facts(rolled, number, now_ms) for number in numbers)
+            start = self._due_start(rolled, facts, config, end_offset, now_ms)
+            if start > files.start_offset or (rolled and rolled[0].tail.next_offset <= start):
+                self._advance_start(start)
+            self._read(files.segments.all[0], partial(self.trimmer.step, now_ms))
+        except DiskFullError:
+            if self.has_deleted_offsets:
+                files.directory.retention_due.add(files.key)
+            raise
+        if not self.trimmer.is_copying and self._read(files.segments.all[0], self.trimmer.is_due):
+            files.directory.retention_due.add(files.key)
+        return max(0, before - files.segments.size_bytes)
 
     def expired(self, config: LogConfig, now_ms: int) -> Expired:
         """Estimate what retention would delete with this configuration."""
         files = self._files
         files.check()
-        segments, log_bytes = files.segments.all, files.segments.size_bytes
-        start = start_after_retention(
-            self._all_facts(segments, now_ms),
-            log_bytes,
-            config,
-            start_offset=files.start_offset,
-            end_offset=segments[-1].tail.next_offset,
-            now_ms=now_ms,
-        )
-        kept = [segment for segment in segments if segment.tail.next_offset > start]
-        kept_bytes, limit = sum(segment.size for segment in kept), config.retention_bytes
-        if limit is not None and excess_bytes_max(limit) < kept_bytes - limit < kept[0].size:
-            # The oldest segment would be trimmed.
-            start += (kept[0].tail.next_offset - start) * (kept_bytes - limit) // kept[0].size
-            kept_bytes = limit
-        return Expired(start - files.start_offset, max(0, log_bytes - kept_bytes))
+        segments = files.segments.all
+        facts, end_offset = self._all_facts(segments, now_ms), segments[-1].tail.next_offset
+        start = self._due_start(segments, facts, config, end_offset, now_ms)
+        size_bytes = self._bytes_below(start) - self._bytes_below(files.start_offset)
+        return Expired(start - files.start_offset, size_bytes)
 
     def delete_before(self, offset: int) -> int:
         """Delete the records below ``offset``, and return the new log start offset."""
@@ -102,16 +97,76 @@ class LogRetention:
         if offset > files.written_end_offset:
             raise OffsetOutOfRangeError(offset, files.start_offset, files.written_end_offset)
         if offset > files.start_offset:
+            files.directory.retention_due.add(files.key)
             self._advance_start(offset)
-            if offset == files.written_end_offset:  # The active segment can be deleted too.
-                files.directory.retention_due.add(files.key)
         return files.start_offset
+
+    # -- sizes -----------------------------------------------------------------------------------
+    def retained_bytes(self) -> int:
+        """Return the size of the log without its deleted batches. Raises StorageError."""
+        files = self._files
+        files.check()
+        return files.segments.size_bytes - self._bytes_below(files.start_offset)
+
+    def oldest_parts(self, size_bytes: int, part_bytes: int, end_offset: int) -> list[LogPart]:
+        """Divide at least the oldest ``size_bytes`` of the log into parts of about ``part_bytes``,
+        which end at or below ``end_offset``. Raises StorageError."""
+        files = self._files
+        files.check()
+        parts: list[LogPart] = []
+        for segment in files.segments.all:
+            start = max(files.start_offset, segment.base_offset)
+            found = _parts_of(segment, start, min(end_offset, segment.tail.next_offset), part_bytes)
+            while size_bytes > 0 and (part := self._read(segment, partial(next, found, None))):
+                parts.append(part)
+                size_bytes -= part.size_bytes
+        return parts
+
+    def _bytes_below(self, offset: int) -> int:
+        segments = self._files.segments
+        last = segments.holding(offset)
+        size = sum(whole.disk_bytes for whole in segments.all if whole.tail.next_offset <= offset)
+        if last.base_offset < offset < last.tail.next_offset:
+            size += self._read(last, lambda: BatchSpans(last).of_offset(offset).start)
+        return size
+
+    def _due_start(
+        self,
+        segments: Sequence[Segment],
+        facts: Iterator[SegmentFacts],
+        config: LogConfig,
+        end_offset: int,
+        now_ms: int,
+    ) -> int:
+        """Return the log start offset after retention. It lies within a segment only if whole
+        segments would leave the log far above retention.bytes, as after that limit was lowered."""
+        files, limit = self._files, config.retention_bytes
+        log_bytes = files.segments.size_bytes
+        start = start_after_retention(
+            facts,
+            log_bytes,
+            config,
+            start_offset=files.start_offset,
+            end_offset=end_offset,
+            now_ms=now_ms,
+        )
+        deleted = list(takewhile(lambda segment: segment.tail.next_offset <= start, segments))
+        if limit is None or len(deleted) == len(segments):
+            return start
+        oldest = segments[len(deleted)]
+        excess = log_bytes - sum(segment.disk_bytes for segment in deleted) - limit
+        if not excess_bytes_max(limit) < excess < oldest.disk_bytes:
+            return start
+        first = self._read(oldest, lambda: BatchSpans(oldest).of_byte(excess)).header.base_offset
+        return max(start, first) if first <= end_offset else start
 
     # -- whole segments --------------------------------------------------------------------------
     def _roll_if_due(self, now_ms: int) -> None:
         files = self._files
+        active = files.segments.active
+        needs_trim = active is files.segments.all[0] and self._read(active, self.trimmer.is_due)
         with files.lock:
-            if not self._is_roll_due(now_ms):
+            if not ((needs_trim and active is files.segments.active) or self._is_roll_due(now_ms)):
                 return
             try:
                 files.segments.roll()
@@ -152,7 +207,7 @@ class LogRetention:
             segment, partial(self._times.last_ms, rolled, number, self._files.config, now_ms)
         )
         return SegmentFacts(
-            segment.tail.next_offset, segment.size, segment.max_timestamp_ms, appended_ms
+            segment.tail.next_offset, segment.disk_bytes, segment.max_timestamp_ms, appended_ms
         )
 
     def _read(self, segment: Segment, action: Callable[[], T]) -> T:
@@ -170,8 +225,11 @@ class LogRetention:
         """Advance the log start offset durably, and then delete the segments below it. Raises
         DiskFullError and DirectoryOfflineError."""
         files = self._files
-        self._snapshot_producers(offset)
-        files.save_start_offset(offset)
+        try:
+            self._save_start(offset)
+        except DiskFullError:
+            self._release_space(offset)
+            self._save_start(offset)
         with files.lock:
             try:
                 trash = files.segments.remove_below(offset)
@@ -186,6 +244,21 @@ class LogRetention:
         history = files.epochs.copy()
         if history.truncate_start(offset):
             files.save_epochs(history)
+
+    def _save_start(self, offset: int) -> None:
+        self._snapshot_producers(offset)
+        self._files.save_start_offset(offset)
+
+    def _release_space(self, offset: int) -> None:
+        """Free the few blocks that the checkpoints need, after another program has taken the
+        reserve. Preallocated space is dispensable, and indexes are only hints."""
+        files = self._files
+        with files.lock, suppress(OSError):
+            files.segments.active.store.release_reserve()
+            for segment in files.segments.all:
+                if segment.base_offset < offset:
+                    segment.offset_index.clear()
+                    segment.time_index.clear()
 
     def _snapshot_producers(self, offset: int) -> None:
         """Save the producer state as of an offset before the records below it are deleted, because
@@ -203,73 +276,20 @@ class LogRetention:
             except OSError as error:
                 raise files.error_for("writing a producer snapshot", error) from error
 
-    # -- trimming the oldest segment -------------------------------------------------------------
-    def _trim_oldest(self, end_offset: int) -> None:
-        """Run the next step of trimming the oldest segment, if a trim is due. The new log start
-        offset is durable before the new segment gets its name, so recovery deletes the old one."""
-        files = self._files
-        oldest, trim = files.segments.all[0], self.trim
-        self.trim = None
-        if trim is not None:
-            done = trim.replacement
-            is_current = done.replaced == (oldest,) and done.generation == files.generation
-            if not is_current or files.config.retention_bytes != trim.retention_bytes:
-                trim.discard()
-                trim = None
-        trim = trim or self._read(oldest, partial(self._plan_trim, end_offset))
-        if trim is None:
-            return
-        done = trim.replacement
-        try:
-            if not self._read(oldest, partial(trim.step, files.config.index_interval_bytes)):
-                self.trim = trim
-                return
-            self._advance_start(max(files.start_offset, done.segment.base_offset))
-        except StorageError:
-            trim.discard()
-            raise
-        self._cleaner.replace_segments(done)
 
-    def _plan_trim(self, end_offset: int) -> SegmentTrim | None:
-        """Return the trim that is due for the oldest segment, or None.
-
-        If the disk is too full to copy any batch, this may delete the whole segment instead. Raises
-        CorruptSegmentError, OSError and StorageError.
-        """
-        files, directory = self._files, self._files.directory
-        oldest, limit = files.segments.all[0], files.config.retention_bytes
-        if limit is None or oldest is files.segments.active:
-            return None
-        excess = files.segments.size_bytes - limit
-        if not excess_bytes_max(limit) < excess < oldest.size:
-            return None
-        first = batch_at(oldest, excess)
-        if not first.position or first.header.base_offset > end_offset:
-            return None
-        # Leave half of the free space for checkpoints and appends.
-        space = directory.files.disk_usage(files.path)[1] // 2
-        if oldest.size - first.position <= space:
-            return SegmentTrim(directory.files, files.path, oldest, first, files.generation, limit)
-        if directory.trash.has_due:
-            directory.retention_due.add(files.key)
-            return None
-        # The disk is full. Delete records within the limit only if most of the segment is due.
-        dropped = batch_at(oldest, oldest.size - space - 1)
-        if 2 * first.position < oldest.size or dropped.header.next_offset > end_offset:
-            _log.warning(
-                "disk is too full to shorten a segment to retention.bytes: free some disk space, "
-                "or lower retention.bytes further",
-                path=files.path,
-                free_bytes_needed=2 * (oldest.size - first.position),
-            )
-            return None
-        _log.warning(
-            "disk is too full to keep retention.bytes of a log: keeping fewer records",
-            path=files.path,
-            start_offset=dropped.header.next_offset,
+def _parts_of(segment: Segment, offset: int, end_offset: int, part_bytes: int) -> Iterator[LogPart]:
+    if offset >= end_offset:
+        return
+    spans = BatchSpans(segment)
+    position, final = spans.of_offset(offset).start, spans.of_offset(end_offset - 1)
+    while position < final.end:
+        last = (
+            final
+            if final.end - position <= part_bytes
+            else spans.of_byte(position + part_bytes - 1)
         )
-        if dropped.end == oldest.size:
-            self._advance_start(oldest.tail.next_offset)
-            return None
-        first = batch_at(oldest, dropped.end)
-        return SegmentTrim(directory.files, files.path, oldest, first, files.generation, limit)
+        header = last.header
+        yield LogPart(
+            min(header.next_offset, end_offset), last.end - position, header.append_timestamp_ms
+        )
+        position = last.end

@@ -43,6 +43,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
 )
 from millstream_server.storage.log.log_files import LogState
 from millstream_server.storage.log.segment_listing import SegmentListing
+from millstream_server.storage.log.segment_split import complete_split
 from millstream_server.storage.log.segments import SegmentList
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
@@ -193,6 +194,8 @@ class LogRecovery:
             return
         segments = self._remove_deleted(segments)
         bases = [name.base_offset for name in segments]
+        if len(bases) > 1 and (bases[0] < self._start_offset or self._offsets is None):
+            complete_split(self._files, self._folder, segments[0], bases[1])
         self._segments = [self._listing.segment(name) for name in segments]
         if self._offsets is None or self._truncate_corrupt:
             self._start_offset = max(self._start_offset, bases[0])

@@ -29,6 +29,15 @@ class Expired(NamedTuple):
     size_bytes: int
 
 
+class LogPart(NamedTuple):
+    """Consecutive batches of one segment."""
+
+    end_offset: int
+    size_bytes: int
+    # The append time of the last batch.
+    append_ms: int
+
+
 def excess_bytes_max(retention_bytes: int) -> int:
     """Return by how much a log may exceed retention.bytes. This is also its maximum segment
     size."""

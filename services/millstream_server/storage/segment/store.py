@@ -16,6 +16,9 @@ from millstream_server.storage.segment.open_files import OpenFiles
 
 # Files smaller than this get no preallocated blocks, because most partitions stay small.
 _RESERVE_FROM_BYTES = 64 * 1024
+# The last fifth of a disk is not preallocated, because the broker shares it among the topics.
+_SCARCE_PARTS = 5
+_SCARCE_BYTES_MAX = 16 * 1024**3
 
 
 class Store:
@@ -120,14 +123,23 @@ class Store:
 
     def reserve(self, ahead_max: int) -> None:
         """Preallocate as many bytes as the file already has, up to ``ahead_max``. Does nothing
-        while at least half of that amount is still preallocated."""
+        while at least half of that amount is still preallocated, or if disk space is scarce."""
         ahead = min(ahead_max, self.size)
         self.reserve_due_bytes = self.size + _RESERVE_FROM_BYTES // 4
         if ahead >= _RESERVE_FROM_BYTES and self.reserved_bytes < ahead // 2:
+            if not self._has_ample_space(ahead):
+                return
             begin, end = self.size + self.reserved_bytes, self.size + ahead
             with self.writable() as file:
                 file.allocate(begin, end - begin)
             self._allocated = end
+
+    def _has_ample_space(self, size_bytes: int) -> bool:
+        try:
+            total_bytes, free_bytes = self._files.disk_usage(self.path)
+        except OSError:  # The log's folder may just have been renamed.
+            return False
+        return free_bytes - size_bytes >= min(total_bytes // _SCARCE_PARTS, _SCARCE_BYTES_MAX)
 
     def truncate_torn_tail(self) -> None:
         """Truncate the bytes that a failed write left after the last complete append (invariant

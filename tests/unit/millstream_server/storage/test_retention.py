@@ -253,7 +253,7 @@ def test_rule_22_a_cut_after_a_deletion_within_a_batch_keeps_that_batch_in_mind(
 def test_retention_goes_on_after_the_disk_was_too_full_for_a_snapshot() -> None:
     appender = filled()
     before = appender.log.size_bytes
-    appender.files.faults.append(Fault("write", "*.producers*", errno.ENOSPC, times=1))
+    appender.files.faults.append(Fault("write", "*.producers*", errno.ENOSPC, times=2))
     with pytest.raises(DiskFullError):
         appender.log.retain(90 * 60_000, 40)
     appender.log.retain(90 * 60_000, 40)

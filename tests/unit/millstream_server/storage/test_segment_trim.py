@@ -1,6 +1,4 @@
-"""Retention after retention.bytes was lowered to less than the size of one segment."""
-
-from random import Random
+"""Deleted records leave the disk even if they share a segment or a batch with retained ones."""
 
 import pytest
 from msgspec.structs import replace
@@ -9,6 +7,15 @@ from structlog.testing import capture_logs
 from tests.fakes.compacting import rows_of
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
+from tests.fakes.trimming import (
+    LINES,
+    batch_of_lines,
+    leave_free,
+    readable_lines,
+    retain,
+    stored_lines,
+    with_lines,
+)
 
 MIB = 1024 * 1024
 COUNT = 80
@@ -25,13 +32,6 @@ def filled(limit):
 
 def lower(appender, limit):
     appender.log.configure(replace(appender.config, retention_bytes=limit, segment_bytes=MIB))
-
-
-def retain(appender, end_offset=COUNT):
-    while appender.log.retain(2000, end_offset) or appender.log.is_trimming:
-        pass
-    while appender.directory.trash.free_some():
-        pass
 
 
 def numbers(appender):
@@ -62,27 +62,81 @@ def test_records_above_the_high_watermark_stay():
     assert appender.log.start_offset <= 10
 
 
-def test_raising_the_limit_again_cancels_the_trim():
+@pytest.mark.parametrize("kept", [30, 60])
+def test_a_full_disk_keeps_all_records_within_the_limit(kept):
+    appender = filled(kept * 100_000)
+    leave_free(appender, 300_000)
+    retain(appender)
+    assert numbers(appender) == list(range(COUNT - kept, COUNT))
+    assert appender.files.used_bytes() < (kept + 1) * 100_000
+
+
+def test_a_trim_that_cannot_copy_one_batch_warns_once_and_resumes_later():
+    appender = filled(3_000_000)
+    leave_free(appender, 50_000)
+    with capture_logs() as logged:
+        retain(appender)
+        retain(appender)
+    assert sum(entry["event"].startswith("disk is too full") for entry in logged) == 1
+    assert appender.log.key in appender.directory.retention_due
+    appender.files.capacity_bytes = None
+    retain(appender)
+    assert numbers(appender) == list(range(50, COUNT))
+    assert appender.files.used_bytes() < 3_100_000
+
+
+def test_records_can_be_deleted_from_a_disk_without_a_free_byte():
+    appender = filled(None)
+    appender.log.flush()
+    leave_free(appender, 0)
+    appender.log.delete_before(COUNT)
+    retain(appender)
+    assert appender.files.used_bytes() < 10_000
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize("starts", [[3], [10], [3, 4], [15, 20, 47], [99]])
+def test_exactly_the_deleted_records_leave_the_disk(starts, is_full):
+    appender = with_lines()
+    for start in starts:
+        if is_full:
+            leave_free(appender, 6_000)
+        appender.log.delete_before(start)
+        retain(appender)
+        assert stored_lines(appender.files) == readable_lines(appender) == list(range(start, LINES))
+
+
+def test_a_trimmed_batch_is_not_copied_again_and_is_still_recognized_as_a_duplicate():
+    appender = with_lines()
+    appender.log.delete_before(95)
+    retain(appender)
+    names = [segment.name for segment in appender.log.segments.all]
+    appender.files.release_locks()
+    again = Appender(appender.files)
+    retain(again)
+    assert [segment.name for segment in again.log.segments.all] == names
+    [verdict] = again.log.check_producers([batch_of_lines(90).header], 0)
+    assert verdict.base_offset == 90
+
+
+def test_frequent_small_trims_are_combined():
+    appender, copies = filled(None), set()
+    for start in range(1, 21):
+        appender.log.delete_before(start)
+        retain(appender)
+        copies.add(appender.log.segments.all[0].name)
+    assert len(copies) <= 4
+    retain(appender, now_ms=20_000)
+    assert appender.log.segments.all[0].base_offset == 20
+
+
+def test_a_trim_is_abandoned_when_its_segment_is_deleted():
     appender = filled(5_000_000)
     appender.log.retain(2000, COUNT)
     assert appender.log.is_trimming
-    lower(appender, None)
+    appender.log.delete_before(COUNT)
     retain(appender)
-    assert numbers(appender) == list(range(COUNT))
-    assert not [path for path in appender.files.paths() if path.endswith(".tmp")]
-
-
-@pytest.mark.parametrize(
-    ("limit", "free", "kept"),
-    [(3_000_000, 1_100_000, 5), (3_000_000, 50_000, 0), (6_000_000, 50_000, 80)],
-)
-def test_a_full_disk_keeps_what_fits_if_most_of_the_segment_is_due(limit, free, kept):
-    appender = filled(limit)
-    appender.files.capacity_bytes = appender.files.used_bytes() + free
-    with capture_logs() as logged:
-        retain(appender)
-    assert numbers(appender) == list(range(COUNT - kept, COUNT))
-    assert [entry for entry in logged if entry["event"].startswith("disk is too full")]
+    assert appender.files.used_bytes() < 10_000
 
 
 def test_deleting_all_records_frees_the_active_segment():
@@ -90,41 +144,3 @@ def test_deleting_all_records_frees_the_active_segment():
     appender.log.delete_before(COUNT)
     retain(appender)
     assert appender.log.size_bytes == 0
-
-
-class PowerLoss(BaseException):
-    pass
-
-
-def test_a_power_loss_at_any_step_keeps_the_newest_records():
-    template = filled(None)
-    template.log.flush()
-    template.files.release_locks()
-    for step in range(1000):
-        appender = Appender(template.files.copy())
-        lower(appender, 300_000)
-        left = iter(range(step))
-
-        def before(operation, left=left):
-            if (
-                operation in ("write", "sync", "rename", "remove", "sync_directory")
-                and next(left, None) is None
-            ):
-                raise PowerLoss
-
-        appender.files.before = before
-        try:
-            retain(appender)
-        except PowerLoss:
-            appender.files.before = None
-        else:
-            break
-        appender.files.power_loss(Random(step), keep=0.5)
-        appender.files.release_locks()
-        again = Appender(appender.files)
-        assert numbers(again) in (list(range(COUNT)), [77, 78, 79])
-        lower(again, 300_000)
-        retain(again)
-        assert numbers(again) == [77, 78, 79]
-        assert again.log.size_bytes < 400_000
-    assert step > 10

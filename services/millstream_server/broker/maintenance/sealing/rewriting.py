@@ -77,9 +77,7 @@ class Rewriting:
     async def _check_space(self, plan: SealPlan, output_bytes: int) -> None:
         context = self._context
         total_bytes, free_bytes = await run_job(self._thread, context.directory.disk_usage)
-        needed_bytes = output_bytes + free_bytes_min(
-            plan.kind, min(context.config.disk_reserve_bytes, total_bytes // 20)
-        )
+        needed_bytes = output_bytes + free_bytes_min(plan.kind, context.disk.reserve_bytes)
         if total_bytes and free_bytes < needed_bytes:  # Some file systems report no size.
             raise ServiceError(
                 Reason.DISK_FULL,

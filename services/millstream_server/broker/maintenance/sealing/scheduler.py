@@ -185,7 +185,7 @@ class Sealing:
             seals=watched.replica.settings.sealing,
             small_bytes=config.seal_bytes,
             file_bytes=config.seal_file_bytes if has_space else config.seal_bytes,
-            disk_bytes=config.disk_reserve_bytes if merges else 0,
+            disk_bytes=self._context.disk.reserve_bytes if merges else 0,
             quiet_ms=config.seal_ms // QUIET_MS_PARTS,
             parser_version=PARSER_VERSION,
         )

@@ -56,13 +56,17 @@ def test_the_usage_is_looked_at_after_so_many_bytes(pieces: tuple[int, ...]) -> 
     asked = []
     reads = SimpleNamespace(submit=lambda _, done: asked.append(done))
     disk = Disk(
-        BrokerConfig(disk_look_after_bytes=500), None, SimpleNamespace(disk_usage=None), reads
+        BrokerConfig(disk_look_after_bytes=500),
+        None,
+        SimpleNamespace(disk_usage=None),
+        SimpleNamespace(waiting_bytes=0),
+        reads,
     )
     for piece in pieces:
         assert not asked
-        disk.reserve_space(piece, essential=False)
+        disk.reserve_space(piece, None, essential=False)
     asked.pop()((GIB, GIB), None)
-    disk.reserve_space(499, essential=False)
+    disk.reserve_space(499, None, essential=False)
     assert not asked
 
 

@@ -195,11 +195,10 @@ async def test_a_start_that_the_disk_refuses_is_told_to_nobody(
     for value in (b"a", b"b", b"c", b"d"):
         await produce(nodes[0], value)
     await until(lambda: nodes[1].replica("logs").state.high_watermark == 4)
-    save, saving = OffsetCheckpoint.save, threading.Event()
+    save, full = OffsetCheckpoint.save, nodes[0].replica("logs").log.directory.offsets
 
     def refuse(points: OffsetCheckpoint) -> None:
-        if threading.current_thread() is not threading.main_thread() and not saving.is_set():
-            saving.set()
+        if points is full:
             time.sleep(0.2)  # the partition checks its followers meanwhile
             raise OSError(errno.ENOSPC, "injected")
         save(points)
@@ -208,6 +207,7 @@ async def test_a_start_that_the_disk_refuses_is_told_to_nobody(
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=3)
     response = await nodes[0].stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     assert response.results[0].error
+    monkeypatch.undo()
     await asyncio.sleep(0.1)
     assert [ends(node) for node in nodes] == [(0, 4), (0, 4)]
 

@@ -105,12 +105,14 @@ async def test_in_page_cache_mode_a_marker_waits_for_every_sync(start_broker, me
     assert slow.log.synced_end_offset == replica.last_stable_offset == 3
 
 
-async def test_markers_use_the_reserve_of_nearly_full_disks(start_broker, metadata):
+async def test_markers_use_the_reserve_of_nearly_full_disks(start_broker, metadata, monkeypatch):
     config = with_config(upkeep_interval_ms=600_000)
     nodes = [await start_broker(one, config=config) for one in (1, 2)]
     topic_id = await replicated_topic(metadata, nodes[0])
     for node in nodes:
-        node.app.replicas.context.disk.note_usage((1 << 40, 1 << 20))
+        context = node.app.replicas.context
+        monkeypatch.setattr(context.directory, "disk_usage", lambda: (1 << 40, 1 << 20))
+        await context.disk.read_usage(context.reads)
     assert await produce(nodes[0], produce_request(topic_id, batch_of(b"a"))) == [Reason.DISK_FULL]
     assert await write_marker(nodes[0], topic_id, 1) is None
     assert nodes[1].replica("logs").log.end_offset == 2

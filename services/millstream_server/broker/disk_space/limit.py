@@ -1,0 +1,170 @@
+"""Keeps a broker's logs within log.retention.disk.bytes and log.retention.disk.percent.
+
+The broker chooses the records from its own replicas, and asks their leaders to delete them. It
+names offsets instead of amounts, so retries and the requests of other replicas do not add up.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from functools import partial
+
+import structlog
+
+from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import disk_service_pb2 as pb
+from millstream_server.broker.disk_space import limit_plan
+from millstream_server.broker.disk_space.servicer import DiskServicer, is_limited
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.replicas.expired_records import measure
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.cluster.fan_out import TOO_OLD
+from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.text.quantities import format_size
+from millstream_server.storage.model.log_key import LogKey
+
+_log = structlog.get_logger()
+_TIMEOUT_S = 5.0
+
+
+class DiskLimit:
+    """Enforces the limit of one broker. It runs on the event loop."""
+
+    def __init__(self, replicas: Replicas, peers: Peers, servicer: DiskServicer) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._peers = peers
+        self._servicer = servicer
+        self._excess: limit_plan.Excess | None = None
+        #: Why the limit cannot be kept, or an empty string. It names no topic.
+        self.obstacle = ""
+        #: The offsets that were deleted at this broker's request.
+        self.deleted_records = 0
+
+    @property
+    def size_bytes(self) -> int | None:
+        """The limit, or None if there is none."""
+        config, total_bytes = self._context.config, self._context.disk.total_bytes
+        return limit_plan.limit_bytes(config.disk_bytes_max, config.disk_percent_max, total_bytes)
+
+    async def run(self) -> None:
+        """Enforce the limit until the task is cancelled."""
+        context, config = self._context, self._context.config
+        while config.disk_bytes_max or config.disk_percent_max:
+            await asyncio.sleep(config.upkeep_interval_ms / 1000)
+            limit = self.size_bytes
+            # Until all replicas are open, the wrong topics could seem to be the largest.
+            if limit is None or self._replicas.opening or not context.cluster.in_session():
+                continue
+            obstacle = await self._enforce(limit)
+            if obstacle and not self.obstacle:
+                _log.warning("cannot keep the disk limit", limit_bytes=limit, reason=obstacle)
+            self.obstacle = obstacle
+
+    async def _enforce(self, limit: int) -> str:
+        """Delete the records that exceed the limit. Return the obstacle, if there is one."""
+        context, now_ms = self._context, self._context.clock.monotonic_ms()
+        used_bytes = sum(log.size_bytes for log in context.directory.all_logs())
+        if used_bytes <= limit:
+            self._excess = None
+            return ""
+        replicas = list(self._replicas.by_key.values())
+        limited = [replica for replica in replicas if is_limited(context, replica)]
+        starts = {replica.log.key: replica.log.start_offset for replica in limited}
+        self._excess = self._excess or limit_plan.Excess(now_ms)
+        sizes = await self._expected_sizes(
+            replicas, counts_on_sealing=not self._excess.is_lasting(used_bytes, now_ms)
+        )
+        by_topic: Counter[bytes] = Counter()
+        for replica in limited:
+            by_topic[replica.state.topic_id] += sizes[replica.log.key]
+        excess_bytes = sum(sizes.values()) - limit
+        deletable = limit_plan.deletable_bytes(by_topic.total(), limit)
+        requests = await self._plan(limited, by_topic, min(excess_bytes, deletable), limit)
+        topic_ids = {request.topic_id for request in requests}
+        if any(
+            replica.log.start_offset != starts[replica.log.key]
+            for replica in limited
+            if replica.state.topic_id in topic_ids
+        ):
+            return self.obstacle  # Another deletion may already have freed enough.
+        failures = await asyncio.gather(*map(self._delete, requests))
+        if excess_bytes > deletable:
+            other = format_size(sum(sizes.values()) - by_topic.total())
+            return (
+                f"it deletes only from log topics, and other topics use {other}; "
+                "lower their retention, or raise the limit"
+            )
+        return next(filter(None, failures), "")
+
+    async def _expected_sizes(
+        self, replicas: Sequence[Replica], *, counts_on_sealing: bool
+    ) -> dict[LogKey, int]:
+        """Return the size of each log after the trimming and sealing that is already due."""
+        sizes = {log.key: log.size_bytes for log in self._context.directory.all_logs()}
+        unsealed = [self._unsealed_bytes(replica) * counts_on_sealing for replica in replicas]
+        for replica, unsealed_bytes in zip(replicas, unsealed, strict=True):
+            log = replica.log
+            size = sizes.get(log.key, 0)
+            if log.retention.has_deleted_offsets:
+                retained = await measure(self._replicas, log, log.retention.retained_bytes)
+                size = size if retained is None else min(size, retained)
+            sizes[log.key] = limit_plan.size_once_sealed(size, unsealed_bytes)
+        return sizes
+
+    def _unsealed_bytes(self, replica: Replica) -> int:
+        version = self._context.cluster.image.metadata_version
+        if not replica.settings.sealing or version < SEALING_VERSION:
+            return 0
+        backlog = replica.log.sealer.backlog()
+        return backlog.rolled_bytes + backlog.active_bytes
+
+    async def _plan(
+        self, replicas: Sequence[Replica], sizes: Mapping[bytes, int], excess_bytes: int, limit: int
+    ) -> list[pb.DeleteOldestRequest]:
+        largest = limit_plan.largest_topics(sizes, excess_bytes)
+        parts, epochs = {}, {}
+        for replica in replicas:
+            log, state = replica.log, replica.state
+            if state.topic_id in largest:
+                epochs[log.key] = state.leader_epoch
+                job = partial(
+                    log.retention.oldest_parts,
+                    excess_bytes,
+                    limit_plan.step_bytes(limit),
+                    state.high_watermark,
+                )
+                parts[log.key] = await measure(self._replicas, log, job) or []
+        return [
+            pb.DeleteOldestRequest(
+                node_id=self._context.node_id,
+                topic_id=key.topic_id,
+                partition=key.partition,
+                leader_epoch=epochs[key],
+                before_offset=offset,
+            )
+            for key, offset in limit_plan.plan_deletions(largest, parts, excess_bytes).items()
+        ]
+
+    async def _delete(self, request: pb.DeleteOldestRequest) -> str:
+        """Send a request to the leader. Return why it failed, or an empty string."""
+        image, key = self._context.cluster.image, (request.topic_id, request.partition)
+        state, replica = image.partition(*key), self._replicas.by_key.get(key)
+        if state is None or replica is None:
+            return ""
+        if state.leader_id is None:
+            return "a partition of the largest log topics has no leader"
+        count = request.before_offset - replica.log.start_offset
+        try:
+            if state.leader_id == self._context.node_id:
+                await self._servicer.delete_oldest(request, None)
+            else:
+                method = self._peers.disk_stub(image, state.leader_id).DeleteOldest
+                await forward(method, request, None, _TIMEOUT_S, if_unimplemented=TOO_OLD)
+        except ServiceError as error:
+            cause = "it needs an upgrade" if error.reason is Reason.UNSUPPORTED else error.reason
+            return f"broker {state.leader_id}, a leader, did not delete records ({cause})"
+        self.deleted_records += max(0, count)
+        return ""

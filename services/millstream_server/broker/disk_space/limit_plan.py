@@ -1,0 +1,98 @@
+"""Decides which records to delete when a broker's logs exceed its disk limit. No I/O."""
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from heapq import heapify, heappop, heappush, merge
+from itertools import repeat
+
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.retention import LogPart
+
+# If other topics fill the limit, deleting every log line would not help. The log topics therefore
+# keep a tenth of it.
+_KEPT_PARTS = 10
+# Deleting a part of a segment copies the rest, so records are deleted in steps of about 5%.
+_STEPS = 20
+# A hopeful guess, because a deletion cannot be undone. The true size counts once it is known.
+_SEALING_RATIO = 20
+_SEALING_WAIT_MS = 60_000
+_SEALING_PROGRESS_MS = 30_000
+
+
+def limit_bytes(bytes_max: int | None, percent_max: int | None, total_bytes: int) -> int | None:
+    """Return the lower of the two limits, or None. ``total_bytes`` is 0 while it is unknown."""
+    of_disk = total_bytes * percent_max // 100 if percent_max and total_bytes else None
+    return min((limit for limit in (bytes_max, of_disk) if limit is not None), default=None)
+
+
+def step_bytes(limit: int) -> int:
+    """Return how much is deleted from a log at once."""
+    return max(1, limit // _STEPS)
+
+
+def size_once_sealed(size_bytes: int, unsealed_bytes: int) -> int:
+    """Estimate the size that a log has after its backlog is sealed."""
+    unsealed_bytes = min(size_bytes, unsealed_bytes)
+    return size_bytes - unsealed_bytes + unsealed_bytes // _SEALING_RATIO
+
+
+def deletable_bytes(log_topic_bytes: int, limit: int) -> int:
+    """Return the most that may be deleted from log topics of this total size."""
+    return max(0, log_topic_bytes - limit // _KEPT_PARTS)
+
+
+class Excess:
+    """The recent sizes of logs that exceed the limit."""
+
+    def __init__(self, now_ms: int) -> None:
+        self._since_ms = now_ms
+        self._sizes: deque[tuple[int, int]] = deque()
+
+    def is_lasting(self, size_bytes: int, now_ms: int) -> bool:
+        """Record a size. Return True if the excess is neither new nor shrinking, so that sealing
+        cannot be expected to remove it."""
+        self._sizes.append((now_ms, size_bytes))
+        while len(self._sizes) > 1 and self._sizes[1][0] <= now_ms - _SEALING_PROGRESS_MS:
+            self._sizes.popleft()
+        return now_ms - self._since_ms >= _SEALING_WAIT_MS and size_bytes >= self._sizes[0][1]
+
+
+def largest_topics(sizes: Mapping[bytes, int], excess_bytes: int) -> dict[bytes, int]:
+    """Return the sizes of the topics that must shrink to a common size to free ``excess_bytes``."""
+    largest: dict[bytes, int] = {}
+    total = 0
+    for topic_id, size in sorted(sizes.items(), key=lambda entry: -entry[1]):
+        if total - len(largest) * size >= excess_bytes:
+            break
+        largest[topic_id] = size
+        total += size
+    return largest
+
+
+def plan_deletions(
+    sizes: Mapping[bytes, int], parts: Mapping[LogKey, Sequence[LogPart]], excess_bytes: int
+) -> dict[LogKey, int]:
+    """Return the log start offsets that free ``excess_bytes``. Each step takes the oldest part of
+    the topic that is then the largest."""
+    keys: dict[bytes, list[LogKey]] = {topic_id: [] for topic_id in sizes}
+    for key in parts:
+        keys[key.topic_id].append(key)
+    oldest_first = {
+        topic_id: merge(
+            *(zip(repeat(key), parts[key]) for key in own), key=lambda entry: entry[1].append_ms
+        )
+        for topic_id, own in keys.items()
+    }
+    largest = [(-size, topic_id) for topic_id, size in sizes.items()]
+    heapify(largest)
+    starts: dict[LogKey, int] = {}
+    while largest and excess_bytes > 0:
+        negative_size, topic_id = heappop(largest)
+        found = next(oldest_first[topic_id], None)
+        if found is None:  # Its other records are not committed yet. Smaller topics are spared.
+            break
+        key, part = found
+        starts[key] = part.end_offset
+        excess_bytes -= part.size_bytes
+        heappush(largest, (negative_size + part.size_bytes, topic_id))
+    return starts

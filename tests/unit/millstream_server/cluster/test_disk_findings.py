@@ -1,0 +1,48 @@
+"""The health findings about disks that fill."""
+
+from millstream_server.cluster.health_rules import (
+    ClusterFacts,
+    DiskFacts,
+    NodeFacts,
+    Severity,
+    find_problems,
+)
+
+NODE = NodeFacts(1, ("broker", "coordinator"), False)
+FILLING = DiskFacts(1, 10**11, 9 * 10**9, True, 11_000_000, ["logs.noisy", "secret"])
+
+
+def findings(disk, problems=None):
+    facts = ClusterFacts([NODE], [], True, True, (), problems or {}, disks=[disk])
+    return find_problems(facts, lambda topic: topic != "secret")
+
+
+def test_a_filling_disk_is_reported_with_the_time_and_the_topics_that_the_caller_may_see():
+    [finding] = findings(FILLING)
+    assert (finding.code, finding.severity, finding.advisory) == (
+        "DISK_FILLING",
+        Severity.WARNING,
+        True,
+    )
+    assert finding.text.startswith(
+        "the disk of broker 1 is 91% full (9.0 GB free), and will be full in about 3 hours "
+        "(growing fastest: logs.noisy): "
+    )
+
+
+def test_only_the_worst_state_of_a_disk_is_reported():
+    disk = FILLING._replace(rejected_topics=["logs.noisy", "secret"])
+    [finding] = findings(disk)
+    assert (finding.code, finding.severity) == ("DISK_REJECTS_TOPICS", Severity.CRITICAL)
+    assert "writes to 2 fast-growing topics (logs.noisy, …) are rejected" in finding.text
+    assert [finding.code for finding in findings(disk, {1: "full"})] == ["DISK_REJECTS_WRITES"]
+
+
+def test_a_limit_that_cannot_be_kept_is_reported():
+    [finding] = findings(DiskFacts(1, 10**11, 10**11, limit_bytes=10**9, limit_obstacle="a reason"))
+    assert finding.text == "broker 1 cannot keep its disk limit of 1.0 GB: a reason"
+
+
+def test_sealing_that_makes_no_progress_is_reported():
+    [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_obstacle="a job keeps failing"))
+    assert (finding.code, finding.text) == ("SEALING_STUCK", "on broker 1, a job keeps failing")
