@@ -480,7 +480,7 @@ class LogRecovery:
             if newest is None and self._end_offset == self._segments[0].base_offset:
                 return True  # The log is empty, so it has no producers.
             if newest is None or newest[0] != self._end_offset:
-                self._snapshots.write(self._end_offset, self._replayed)
+                self._snapshots.write(self._end_offset, self._replayed, first=self._start_offset)
         except OSError as error:
             if not is_temporary(error):
                 raise

@@ -271,9 +271,9 @@ class SealingWorld(World):
         compacts = self.seed % 2 == 1 and random.random() < 0.3
         log.configure(replace(self.config, compacted=compacts, segment_bytes=10**6))
         policy = SealPolicy(file_bytes=random.choice((4000, 10**6)), quiet_ms=0)
-        self.seen.update(
-            kind.name for kind in seal(log, policy, high_watermark=self.high_watermark)
-        )
+        now_ms = random.choice((1_000, 10**12))  # Old segments are merged whatever their sizes.
+        kinds = seal(log, policy, now_ms=now_ms, high_watermark=self.high_watermark)
+        self.seen.update(kind.name for kind in kinds)
         log.configure(self.config)
         if compacts:
             super().compact()

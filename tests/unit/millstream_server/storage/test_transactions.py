@@ -199,3 +199,15 @@ def test_lookups_by_time_ignore_markers() -> None:
     appender.append(transactional(RECORD, 7), marker(7, 1 << 51, committed=True), now_ms=9_000)
     assert appender.log.find_offset(0, 3).offset == appender.log.find_newest(3).offset == 1
     assert appender.log.find_offset(1_001, 3) is None
+
+
+def test_recovery_keeps_the_snapshot_of_a_transaction_whose_records_were_deleted() -> None:
+    appender = Appender()
+    appender.append(transactional([(b"key", b"value")], 7))
+    appender.log.sealer.roll()
+    appender.log.delete_before(1)
+    for _ in range(4):  # Each recovery writes a snapshot, and removes old ones.
+        appender.append()
+        appender = Appender(appender.files)
+    assert appender.log.truncate_to(2) == 2
+    assert appender.log.stable_offset(2) == 1
