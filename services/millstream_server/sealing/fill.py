@@ -46,11 +46,16 @@ def fill(job: FillJob, files: Files, cache: ReadCache | None) -> Filled:
     """Fill the placeholders among some frames. Raises JobError."""
     pieces: list[bytes] = []
     with reading(files, job.parquet_path) as file:
-        filler = Filler(SealedFile(file, cache))
+        sealed = SealedFile(file, cache)
+        filler, groups = Filler(sealed), set()
         for _, start, end in iterate_frames(job.frames):
             batch = job.frames[start:end]
             header = parse_header(batch)
             verify_batch(batch, header)  # A corrupt header must not get a new, valid checksum.
+            if job.single_group and is_placeholder(header):
+                groups.add(sealed.groups_in(header.base_offset, header.next_offset).start)
+                if len(groups) > 1:
+                    break
             for rebuilt in filler.batches(batch, header):
                 pieces += (frame_prefix(len(rebuilt)), rebuilt)
     return Filled(b"".join(pieces))

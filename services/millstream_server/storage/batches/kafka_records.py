@@ -256,18 +256,19 @@ def encode(records: Iterable[Fields]) -> bytes:
     short, join = _SHORT_VARINTS, b"".join
     parts: list[bytes] = []
     for time, offset, key, value, headers in records:
-        body = join(
+        size = len(value) if value else 0
+        head = join(
             (
                 b"\0",
                 short[time] if 0 <= time < _SHORT else _varint(time),
                 short[offset] if offset < _SHORT else _varint(offset),
                 _NULL if key is None else _varint(len(key)) + key,
-                _NULL if value is None else _varint(len(value)),
-                value or b"",
-                _encode_headers(headers) if headers else b"\0",
+                _NULL if value is None else short[size] if size < _SHORT else _varint(size),
             )
         )
-        parts += (_varint(len(body)), body)
+        tail = _encode_headers(headers) if headers else b"\0"
+        size += len(head) + len(tail)
+        parts += (short[size] if size < _SHORT else _varint(size), head, value or b"", tail)
     return join(parts)
 
 

@@ -91,6 +91,8 @@ class FillJob(Struct, frozen=True, tag=True):
 
     parquet_path: str
     frames: bytes
+    # If true, the result ends before the first placeholder that begins in another row group.
+    single_group: bool = False
 
 
 class Filled(Struct, frozen=True, tag=True):
