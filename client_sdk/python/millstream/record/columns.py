@@ -18,7 +18,6 @@ from millstream.record.wire import RawHeaderColumns, RawRecords, decode_varint, 
 from millstream.v1 import record_pb2
 
 RecordHeaders = Sequence[tuple[str, bytes | None]]
-_NO_HEADERS: tuple[()] = ()
 
 TIMESTAMP_DELTA_MS_MAX = (1 << 31) - 1
 
@@ -305,17 +304,26 @@ def _lengths(ends: bytes) -> list[int]:
 
 def _take_headers(headers: Any, name_errors: str) -> list[tuple[tuple[str, bytes | None], ...]]:
     raw_names = _split(headers.name_ends, headers.names, b"")
-    names = [name.decode("utf-8", name_errors) for name in raw_names]
     values = _split(headers.value_ends, headers.values, headers.null_values)
+    ends, repeats = memoryview(headers.record_ends).cast("I").tolist(), 1
+    count, each = len(ends), ends[0] if ends else 0
+    # The lines of a log usually all have the same headers, which are then decoded once.
+    if (
+        count > 1
+        and each
+        and each * count == len(values)
+        and values == values[:each] * count
+        and raw_names == raw_names[:each] * count
+        and ends == list(range(each, len(values) + 1, each))
+    ):
+        raw_names, values, ends, repeats = raw_names[:each], values[:each], [each], count
+    names = [name.decode("utf-8", name_errors) for name in raw_names]
+    pairs = tuple(zip(names, values, strict=True))
     out: list[tuple[tuple[str, bytes | None], ...]] = []
     begin = 0
-    for end in memoryview(headers.record_ends).cast("I").tolist():
+    for end in ends:
         if end < begin or end > len(names):
             raise CorruptRecordsError("header counts are not in ascending order")
-        out.append(
-            tuple(zip(names[begin:end], values[begin:end], strict=True))
-            if end > begin
-            else _NO_HEADERS
-        )
+        out.append(pairs[begin:end])
         begin = end
-    return out
+    return out * repeats

@@ -221,3 +221,11 @@ def test_locating_the_values_gives_the_same_result_as_parsing_them(
     for payload in (intact, intact + intact, intact[:at] + inserted + intact[at + removed :]):
         # The ignored bytes make the payload large enough for its values to be located.
         assert _decoded(bytes(40_000) + payload, count, 40_000) == _decoded(payload, count)
+
+
+@pytest.mark.parametrize(
+    "names", [["ab", "ab", "ab"], ["ab", "ab", "ac"], ["ab", "a", "bab"], ["a", "", "aa"]]
+)
+def test_headers_that_repeat_stay_with_their_records(names):
+    headers = [tuple((name, b"1") for name in record) for record in names]
+    assert decode_records(encode_records([b""] * 3, None, None, headers), 3).headers == headers
