@@ -100,7 +100,8 @@ def _pairs(random):
 
 
 def _object(random, depth=2):
-    members = [(key, _few(random, _SCALARS)) for key in random.choices(_KEYS, k=4)]
+    values = random.choice((_SCALARS, _SCALARS[: len(_TEXTS)]))
+    members = [(key, _few(random, values)) for key in random.choices(_KEYS, k=4)]
     if depth and random.random() < 0.6:
         members.append((random.choice(_PARENTS), _object(random, depth - 1)))
     if random.random() < 0.5:

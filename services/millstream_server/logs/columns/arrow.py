@@ -5,7 +5,6 @@ field, or null if the row has none.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 import msgspec
 import numpy as np
@@ -70,7 +69,7 @@ def from_arrow(columns: Sequence[Column], stored: pa.Table) -> FieldTable:
     if not columns:
         return FieldTable(stored.num_rows, {})
     row_notes, texts = _dictionary(stored[NOTES])
-    objects = [_decode_notes(text) if text else {} for text in texts]
+    objects = [_decode_notes(text) if isinstance(text, str) else {} for text in texts]
     cells = {}
     for column in columns:
         codes, values = _dictionary(stored[column.name])
@@ -121,10 +120,35 @@ def _notes_array(row_count: int, noted: Mapping[str, tuple[Integers, list[Note]]
     return pa.array(texts, pa.string()).take(groups)
 
 
-def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Any]]:
-    """Return a code for each row, and the value of each code. The last value is None."""
-    if chunks.null_count == len(chunks):
-        return np.zeros(len(chunks), np.uint8), [None]
-    array = chunks.dictionary_encode().combine_chunks()
-    values, codes = array.dictionary.to_pylist(), array.indices
-    return (codes.fill_null(len(values)) if codes.null_count else codes).to_numpy(), [*values, None]
+def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
+    """Return a code for each row, and the value of each code. Arrow's own functions for this would
+    import modules that delay a worker's first search by 0.1 s or more."""
+    codes, start = np.zeros(len(chunks), np.int32), 0
+    known: dict[Value, int] = {None: 0}
+    for chunk in chunks.chunks:
+        if chunk.null_count < len(chunk):
+            rows = _valid_rows(chunk)
+            indexes, values = _chunk_dictionary(chunk, rows)
+            own = np.array([known.setdefault(value, len(known)) for value in values], np.int32)
+            codes[start : start + len(chunk)][rows] = own.take(indexes)
+        start += len(chunk)
+    return codes, list(known)
+
+
+def _valid_rows(array: pa.Array) -> Integers | slice:
+    if not array.null_count:
+        return slice(None)
+    bits = np.unpackbits(np.frombuffer(array.buffers()[0], np.uint8), bitorder="little")
+    return np.flatnonzero(bits[array.offset : array.offset + len(array)].view(bool))
+
+
+def _chunk_dictionary(array: pa.Array, rows: Integers | slice) -> tuple[Integers, list[Value]]:
+    if array.type == pa.string():
+        array = array.dictionary_encode()
+    data = array.buffers()[1]
+    numbers = np.frombuffer(data, f"i{array.type.byte_width}", array.offset + len(array))
+    numbers = numbers[array.offset :][rows]
+    if pa.types.is_dictionary(array.type):
+        return numbers, array.dictionary.to_pylist()
+    groups, examples = group_rows(len(numbers), [numbers])
+    return groups, numbers[examples].view(float if array.type == pa.float64() else int).tolist()

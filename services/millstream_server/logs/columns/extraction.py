@@ -23,7 +23,7 @@ from millstream_server.logs.line.formats.json_object import Number
 Headers = Sequence[tuple[str, bytes | None]]
 
 # Larger blocks are slower, because their decoded objects do not fit into the processor's cache.
-_BLOCK_LINES = 2048
+_BLOCK_LINES = 3072
 _SCALARS = {str, int, Number}
 
 
@@ -65,10 +65,11 @@ def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = Fals
 
 def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
     """Return a code for the headers of each row, and the headers for each code."""
-    if not lines.headers or not any(lines.headers):
-        return np.zeros(len(lines.values), np.intp), [()]
+    rows = lines.headers or [()]
+    if rows.count(rows[0]) == len(rows):
+        return np.zeros(len(lines.values), np.intp), [rows[0]]
     codes: dict[Headers, int] = {}
-    row_codes = [codes.setdefault(tuple(headers), len(codes)) for headers in lines.headers]
+    row_codes = [codes.setdefault(tuple(headers), len(codes)) for headers in rows]
     return np.array(row_codes), list(codes)
 
 

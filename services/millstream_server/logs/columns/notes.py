@@ -43,7 +43,9 @@ def kind_of(text: str) -> Kind:
 def split_cell(cell: Cell, kind: Kind) -> tuple[Value, Note]:
     """Return the stored form of a cell."""
     if isinstance(cell, str):
-        return _split_text(cell, kind)
+        if kind == "integer":
+            return (int(cell), NO_NOTE) if _INTEGER.fullmatch(cell) else (None, Note(text=cell))
+        return (cell, NO_NOTE) if kind == "text" else _split_float(cell)
     if cell is None:
         return None, NO_NOTE
     if cell is IRREGULAR:
@@ -77,11 +79,7 @@ def spelled(value: Value, decimals: int | None = None) -> str | None:
     return None if value is None else str(value)
 
 
-def _split_text(text: str, kind: Kind) -> tuple[Value, Note]:
-    if kind == "text":
-        return text, NO_NOTE
-    if kind == "integer":
-        return (int(text), NO_NOTE) if _INTEGER.fullmatch(text) else (None, Note(text=text))
+def _split_float(text: str) -> tuple[Value, Note]:
     if not (found := _FLOAT.fullmatch(text)):
         return None, Note(text=text)
     number = float(text) or 0.0  # A dictionary may not keep -0.0 and 0.0 apart.

@@ -8,6 +8,7 @@ import msgspec
 import numpy as np
 
 from millstream_server.logs.columns.shapes.objects import Objects
+from millstream_server.logs.columns.shapes.projection import contains, projected_objects
 from millstream_server.logs.line.fields import Field, Fields
 from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
 from millstream_server.logs.line.formats.text import visible_text
@@ -20,14 +21,14 @@ _decode = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
 def plain_objects(fields: Sequence[Field], values: Sequence[bytes]) -> tuple[Objects, set[int]]:
     """Return an object for each line, and the indexes of the lines whose objects must be ignored,
     because only the parser can find these fields in them."""
-    decoded, doubtful = _decoded(values)
-    objects = Objects(decoded)
-    if len(doubtful) < len(values):
+    doubtful: set[int] = set()
+    if (objects := projected_objects(fields, values)) is None:
+        decoded, doubtful = _decoded(values)
         if doubtful:
             values = [b"" if index in doubtful else value for index, value in enumerate(values)]
-        doubtful.update(_inexact(values, decoded), _wrappers(objects))
-        doubtful.update(_with_fields_in_message(fields, objects))
-    return objects, doubtful
+        doubtful.update(_inexact(values, decoded))
+        objects = Objects(decoded)
+    return objects, doubtful.union(_wrappers(objects), _with_fields_in_message(fields, objects))
 
 
 def _decoded(values: Sequence[bytes]) -> tuple[list[Fields], set[int]]:
@@ -61,11 +62,9 @@ def _inexact(values: Sequence[bytes], objects: list[Fields]) -> Iterator[int]:
 
 
 def _has_disguises(data: bytes) -> bool:
-    # The search for a single byte is much faster.
-    if b"#" in data and b"#033" in data:
+    if contains(data, b"#033"):
         return True
-    escapes = data[data.find(b"\\") : data.rfind(b"\\") + 6]
-    return b"\\u00" in escapes and COLON_OR_ESCAPE.search(escapes.decode("latin-1")) is not None
+    return contains(data, b"\\u00") and COLON_OR_ESCAPE.search(data.decode("latin-1")) is not None
 
 
 def _colons(data: bytes) -> int:

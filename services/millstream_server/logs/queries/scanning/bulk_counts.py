@@ -1,4 +1,4 @@
-"""Counts unsealed lines by extracting columns from many of them at once. No I/O.
+"""Counts lines without stored columns, by extracting columns from many at once. No I/O.
 
 ``BulkCounts`` stands between a source and a scan. It reads a *window* of candidates ahead, and
 passes on only those that the scan must parse. It counts the others once the scan is beyond them, so
@@ -67,8 +67,8 @@ class BulkCounts:
         try:
             if (block := decode()) is None:
                 return None
-            if block.record_count > _WINDOW_LINES:
-                return partial(Block, block.record_count, self._large_block(block.candidates))
+            if block.record_count > _WINDOW_LINES or block.count_others:
+                return partial(block._replace, candidates=self._own_windows(block.candidates))
             candidates += list(block.candidates)
         except ValueError:  # The scan will meet the same error, and report it.
             return decode
@@ -86,7 +86,7 @@ class BulkCounts:
                 yield index, partial(Block, stop - first, passed_on)
                 first = stop
 
-    def _large_block(self, candidates: Iterator[Candidate]) -> Iterator[Candidate]:
+    def _own_windows(self, candidates: Iterator[Candidate]) -> Iterator[Candidate]:
         while self._is_useful:
             window: list[Candidate] = []
             try:

@@ -1,6 +1,7 @@
 """Extracted cells equal the parser's results, although few lines are parsed."""
 
 import json
+from itertools import product
 from random import Random
 
 import numpy as np
@@ -72,6 +73,7 @@ def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
         ("n", '{"n":null}', Readings("null", ("null",), False)),
         ("n", '{"n":1,"n":2}', IRREGULAR),
         ("n", '{"n":1,"n":2,"a":"\\u003a"}', IRREGULAR),
+        ("n", '{"n":"a","\\u006e":"b"}', IRREGULAR),
         ("n", '{"n":[1,2]}', IRREGULAR),
         ("n", '{"message":"tried n=3, failed"}', Readings("3", ("3", "3,"), True)),
         ("level", '{"level":50}', Readings("ERROR", ("50",), True)),
@@ -83,6 +85,12 @@ def test_cells_of_every_format_and_wrapper_equal_the_results_of_the_parser(row):
 )
 def test_a_cell_is_irregular_only_if_it_cannot_hold_the_results(field, text, cell):
     assert cells_of(field, text, headers=[("service", b"ship")]) == [cell]
+
+
+def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
+    value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
+    for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
+        check_extraction(["level"], Lines([value[:at] + byte + value[at + 1 :]], None))
 
 
 def test_deep_lines_have_cells_unless_a_scan_must_report_them():
