@@ -14,6 +14,7 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import digits_of, nanos_of
 from millstream_server.logs.queries.language.parser import QueryError
+from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
@@ -85,7 +86,11 @@ class _Scan:
         response.searched_bytes = source.size_bytes(range(source.block_count))
         count = request.count if request.HasField("count") else None
         selection = Selection(self._offsets, self._times_ms, request.query, self._backwards, count)
-        for index, decode in source.blocks(selection):
+        blocks, bulk = source.blocks(selection), None
+        if isinstance(self._results, Counts) and (self._query or self._results.needs_lines):
+            bulk = BulkCounts(request, self._times_ms, self._results, self._probes)
+            blocks = bulk.blocks(blocks, self._is_late)
+        for index, decode in blocks:
             stop = None
             try:
                 if (block := decode()) is not None:
@@ -100,6 +105,8 @@ class _Scan:
             if stop is not None:
                 response.remaining.extend(self._rest(index, stop))
                 break
+        if bulk is not None:
+            bulk.finish()
         rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
         self._results.write(response)
