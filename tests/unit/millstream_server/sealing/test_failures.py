@@ -1,0 +1,141 @@
+"""A job detects corruption, names the right file, and leaves nothing behind when it fails."""
+
+import errno
+from itertools import count
+from random import Random
+
+import pyarrow as pa
+import pytest
+from msgspec.structs import astuple
+
+from millstream_server.sealing import job_files
+from millstream_server.sealing.parquet import writer
+from millstream_server.sealing.parquet.layout import to_stored
+from millstream_server.sealing.parquet.reader import ReadCache
+from millstream_server.storage.sealed import manifest
+from millstream_server.storage.sealed.jobs import Failed, FailureKind, Rewritten, VerifyJob
+from tests.fakes.memory_files import Fault
+from tests.fakes.sealed_files import Batches, Disk, random_batches, rows_in
+from tests.fakes.stored_batches import framed
+
+BATCHES = Batches().add([b"level=info a", b"\xff"], [b"k", None], [0, 4], [[("h", b"v")], []])
+BATCHES.add([b"level=warn b"])
+
+
+def failure(result):
+    assert isinstance(result, Failed), result
+    return result.kind, result.path
+
+
+def flips(disk, path):
+    """Corrupt one byte of a file after another."""
+    random, original = Random(1), disk.files.content(path)
+    for position in range(len(original)):
+        changed = bytearray(original)
+        changed[position] ^= 1 << random.randrange(8)
+        disk.files.damage(path, changed)
+        yield position
+
+
+@pytest.mark.parametrize("kind", ["outline", "parquet"])
+def test_any_flipped_byte_is_detected_and_never_yields_other_records(kind):
+    disk = Disk()
+    source = disk.seal(BATCHES)
+    path, intact = getattr(source.paths, kind), disk.run(disk.fill_job(source))
+    for position in flips(disk, path):
+        assert failure(disk.run(VerifyJob(source.paths))) == (FailureKind.CORRUPT, path), position
+        result = disk.run(disk.fill_job(source))
+        assert result == intact or result.kind is FailureKind.CORRUPT, position
+
+
+def test_a_corrupt_plain_segment_is_never_sealed():
+    disk = Disk()
+    source = disk.plain(BATCHES)
+    for position in flips(disk, source.path):
+        assert failure(disk.run(disk.job(source))) == (FailureKind.CORRUPT, source.path), position
+        assert disk.files.paths() == [source.path]
+
+
+def test_a_truncated_or_foreign_parquet_file_is_corrupt():
+    disk = Disk()
+    source = disk.seal(BATCHES)
+    own, foreign = disk.contents(source)[1], disk.contents(disk.seal(BATCHES[:1]))[1]
+    for content in (b"", own[:7], own[:-1], own[100:], foreign):
+        disk.files.damage(source.paths.parquet, content)
+        for job in (VerifyJob(source.paths), disk.fill_job(source), disk.job(source)):
+            assert failure(disk.run(job)) == (FailureKind.CORRUPT, source.paths.parquet)
+
+
+def test_an_outline_that_lacks_its_last_batch_is_not_merged():
+    disk = Disk()
+    source = disk.seal(BATCHES)
+    disk.files.damage(source.paths.outline, framed(*disk.outline(source)[:-1]))
+    assert failure(disk.run(disk.job(source))) == (FailureKind.CORRUPT, source.paths.outline)
+
+
+def test_a_newer_format_is_not_reported_as_corruption(monkeypatch):
+    disk = Disk()
+    with monkeypatch.context() as patch:
+        patch.setattr(manifest, "FORMAT_VERSION", manifest.FORMAT_VERSION + 1)
+        source = disk.seal(BATCHES)
+    assert disk.run(disk.fill_job(source)).kind is FailureKind.NEWER_FORMAT
+
+
+def test_verifying_in_steps_reads_every_row_group():
+    disk = Disk(group_bytes=4000)
+    source = disk.seal(random_batches(Random(1)))
+    groups = range(len(disk.open(source).groups))
+    steps = [disk.run(VerifyJob(source.paths, group, 1)) for group in groups]
+    assert [step.next_group for step in steps] == [*groups[1:], None]
+    assert sum(step.read_bytes for step in steps) == disk.run(VerifyJob(source.paths)).read_bytes
+
+
+@pytest.mark.parametrize("operation", ["open", "write", "sync"])
+def test_a_full_disk_fails_a_rewrite_at_any_step_and_leaves_no_file(operation, monkeypatch):
+    monkeypatch.setattr(job_files, "_WRITE_BYTES", 100)
+    disk = Disk()
+    job = disk.job(disk.seal(BATCHES[:1]), disk.plain(BATCHES[1:]))
+    before, targets = disk.files.paths(), job.target.outline.replace("outline", "*")
+    for skip in count():
+        disk.files.faults = [Fault(operation, targets, errno.ENOSPC, skip=skip)]
+        if isinstance(result := disk.run(job), Rewritten):
+            break
+        assert result.kind is FailureKind.DISK_FULL
+        assert result.path in astuple(job.target)
+        assert disk.files.paths() == before
+    assert skip >= 3
+    assert tuple(map(disk.files.durable_size, astuple(job.target))) == astuple(result)[:3]
+
+
+def test_a_rewrite_syncs_in_steps(monkeypatch):
+    monkeypatch.setattr(job_files, "_SYNC_BYTES", 10_000)
+    disk = Disk()
+    source = disk.seal(Batches().add([Random(1).randbytes(100_000)]))
+    assert disk.files.operations.count(("sync", source.paths.parquet)) >= 10
+
+
+def test_a_rewrite_fails_if_its_records_do_not_read_back(monkeypatch):
+    other = {"key": pa.array([b"k", b"", None])}
+    monkeypatch.setattr(writer, "to_stored", lambda rows: to_stored(rows | other))
+    disk = Disk()
+    job = disk.job(disk.plain(BATCHES))
+    assert failure(disk.run(job)) == (FailureKind.BAD_OUTPUT, job.target.parquet)
+    assert disk.files.paths() == [job.sources[0].path]
+
+
+def test_the_cache_serves_neither_a_replaced_nor_a_deleted_file():
+    disk, cache = Disk(), ReadCache()
+    source, other = (disk.seal(Batches().add([value])) for value in (b"old", b"new"))
+    assert rows_in(disk.filled(source, cache))[0]["value"] == b"old"
+    disk.files.rename(other.paths.parquet, source.paths.parquet)
+    assert rows_in(disk.filled(source, cache))[0]["value"] == b"new"
+    disk.files.remove(source.paths.parquet)
+    assert disk.run(disk.fill_job(source), cache).kind is FailureKind.MISSING
+
+
+def test_the_cache_stays_within_its_limits():
+    disk, cache = Disk(), ReadCache(footer_bytes=100_000, row_bytes=5000)
+    for number in range(10):
+        disk.filled(disk.seal(Batches().add([b"%d" % number * 1000])), cache)
+        assert 0 < cache.footers.size_bytes <= 100_000
+        assert 0 < cache.rows.size_bytes <= 5000
