@@ -84,12 +84,16 @@ def read_summaries(index: SearchIndex, kind: str) -> list[bytes] | None:
     return None if section is None else msgpack.decode(section, type=list[bytes])
 
 
-def read_index(files: Files, path: str, sealed: SealedFile) -> tuple[IndexParts, int]:
-    """Verify a search index, and return its usable parts and its size."""
+def read_index(
+    files: Files, path: str, sealed: SealedFile, *, verify_all: bool = False
+) -> tuple[IndexParts, int]:
+    """Return the usable parts of a search index, and its size. These parts are always verified,
+    and ``verify_all`` includes the rest of the file."""
     try:
         with closing(files.open(path, read_only=True)) as file:
             index = SearchIndex(file, sealed.id)
-            index.verify()
+            if verify_all:
+                index.verify()
             values = read_summaries(index, VALUE_SUMMARIES)
             counts = read_summaries(index, COUNT_SUMMARIES)
             summaries = None

@@ -163,7 +163,7 @@ class _Rewrite:
             self._flush_decoded()
             self._copy_rows(source, sealed, offsets)
         self._undecodable += (
-            batch for batch in sealed.manifest.undecodable if batch.base_offset in offsets
+            batch for batch in sealed.manifest.undecodable if batch.next_offset - 1 in offsets
         )
 
     def _copy_outline(self, source: SealedSource, sealed: SealedFile) -> int:

@@ -24,7 +24,7 @@ def verify(job: VerifyJob, files: Files) -> Verified:
         sealed, read_bytes, needs_refresh = SealedFile(file), 0, False
         if not job.first_group:
             sealed.verify_start()
-            index, read_bytes = read_index(files, job.paths.index, sealed)
+            index, read_bytes = read_index(files, job.paths.index, sealed, verify_all=True)
             read_bytes += _verify_outline(files, job.paths.outline, sealed)
             needs_refresh = None in index or field_columns(sealed) is None
         for group in range(job.first_group, len(sealed.groups)):

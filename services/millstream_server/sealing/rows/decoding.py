@@ -69,7 +69,7 @@ def decode_batch(batch: bytes, header: BatchHeader) -> DecodedBatch:
     is_plain = fits_columns and len(payload) <= _PLAIN_BYTES_MAX
     offset_deltas = records.offset_deltas
     _check_offsets(offset_deltas, header)
-    size_bytes = max(len(payload), _RECORD_BYTES_MIN * count)
+    size_bytes = header.payload_start + max(len(payload), _RECORD_BYTES_MIN * count)
     placeholder = Placeholder(
         size_bytes,
         0 if is_plain else header.attributes & (CODEC_MASK | ATTRIBUTE_KAFKA),
