@@ -9,7 +9,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-Numbers = NDArray[np.integer[Any]]
+Numbers = NDArray[np.signedinteger[Any]]
 Flags = NDArray[np.bool_]
 
 

@@ -34,7 +34,8 @@ def _trim_columns(batch: bytes, header: BatchHeader, offset: int) -> list[bytes]
     rows = rows_of(batch, header, lambda _, __, at: at >= offset)
     if not rows:
         return [emptied(header, keep_transaction=True)]
-    before, rest = [], header._replace(record_count=len(rows))
+    before: list[bytes] = []
+    rest = header._replace(record_count=len(rows))
     payload = columnar_payload(rows, rest, header.next_offset)
     if len(payload) > PAYLOAD_BYTES_MAX:  # Offsets with a gap take four more bytes per record.
         before, rest = _divide(rest, offset)
