@@ -24,6 +24,8 @@ from millstream_server.logs.queries.scanning.level_numbers import LevelNumberNee
 from millstream_server.logs.queries.scanning.raw_bytes import Data, lower, occurrences, zero_digits
 from millstream_server.storage.batches.kafka_records import Fields
 
+#: An ASCII letter with this bit is in lower case.
+CASE_BIT = 0x20
 # Printable ASCII, except for the characters that have a short escape.
 _PLAIN = re.compile(r"[ !#-.0-\[\]-~]+")
 # The replacement character also stands for bytes that are not valid UTF-8.
@@ -54,9 +56,13 @@ class Prefilter:
         self._sets = [_NeedleSet(clues) for clues in islice(usable, _SETS_MAX)]
         self._calls = 0
 
-    def positions_in(self, data: Data) -> list[int] | None:
+    def positions_in(self, data: Data, caseless: Data | None = None) -> list[int] | None:
         """Return the ascending positions of the needles of one set. A record that covers none of
-        them cannot match. None means that any record can."""
+        them cannot match. None means that any record can.
+
+        A caller that knows the data to have no disguises can pass ``caseless``, which is faster.
+        That is the data with ``CASE_BIT`` set in every byte.
+        """
         if not self._sets:
             return None
         count_max = 1 + len(data) // _DENSE_BYTES
@@ -64,7 +70,7 @@ class Prefilter:
         self._calls += 1
         rarest = None
         for index, needle_set in enumerate(tried):
-            if (positions := needle_set.positions_in(data, count_max)) is not None:
+            if (positions := needle_set.positions_in(data, caseless, count_max)) is not None:
                 self._sets.insert(0, self._sets.pop(index))
                 rarest, count_max = sorted(positions), len(positions) - 1
                 if not positions:
@@ -108,6 +114,13 @@ class _NeedleSet:
         self._suits_excerpts = not (self._marks or numbers) and all(
             len(needle) <= MARGIN_BYTES for needle in self._needles
         )
+        self._caseless_needles = []
+        if not (self._marks or numbers) and _PLAIN.fullmatch(
+            b"".join(self._needles).decode("latin-1")
+        ):
+            self._caseless_needles = [
+                bytes(byte | CASE_BIT for byte in needle) for needle in self._needles
+            ]
         self._calls_without_excerpts = 0
         self._lower_record = zero_digits if self._marks else lower
         # The keys of levels come first, because most lines have one.
@@ -129,8 +142,12 @@ class _NeedleSet:
                 return True
         return False
 
-    def positions_in(self, data: Data, count_max: int) -> list[int] | None:
+    def positions_in(self, data: Data, caseless: Data | None, count_max: int) -> list[int] | None:
         """Return the positions in any order, or None if there are more than ``count_max``."""
+        if caseless is not None and self._caseless_needles:
+            return _occurrences(
+                [(caseless, needle) for needle in self._caseless_needles], count_max
+            )
         if self._calls_without_excerpts:
             self._calls_without_excerpts -= 1
         elif self._suits_excerpts:
@@ -153,11 +170,8 @@ class _NeedleSet:
                 searches += [
                     (data, needle) for needle in numbers.needles_in(data, zeroed, excerpts)
                 ]
-        positions: list[int] = []
-        for searched, needle in searches:
-            if (found := occurrences(searched, needle, count_max - len(positions))) is None:
-                return None
-            positions += found
+        if (positions := _occurrences(searches, count_max)) is None:
+            return None
         if self._marks:
             sparse_max = len(data) // _DENSE_MARK_BYTES
             sparse_max += min(len(positions), _SHARED_MARKS_FACTOR * sparse_max)
@@ -191,6 +205,15 @@ class _NeedleSet:
                 positions.append(match.start())
                 start = match.start() + 1
         return positions + _any_disguises().positions_in(data, lowered, telltale_excerpts(data))
+
+
+def _occurrences(searches: list[tuple[Data, bytes]], count_max: int) -> list[int] | None:
+    positions: list[int] = []
+    for data, needle in searches:
+        if (found := occurrences(data, needle, count_max - len(positions))) is None:
+            return None
+        positions += found
+    return positions
 
 
 @cache

@@ -7,7 +7,7 @@ from itertools import islice, repeat
 import numpy as np
 
 from millstream_server.logs.columns.cells import Mask
-from millstream_server.logs.queries.scanning.needles import Prefilter
+from millstream_server.logs.queries.scanning.needles import CASE_BIT, Prefilter
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.sealing.rows import schema
@@ -83,7 +83,7 @@ class GroupRows:
         group, direction = self._group, -1 if backwards else 1
         step = 1 + group.row_count // max(1, round(group.size_bytes / _SLICE_BYTES))
         for start in range(0, group.row_count, step)[::direction]:
-            rows: Numbers = start + np.flatnonzero(wanted[start : start + step])
+            rows: Numbers = start + wanted[start : start + step].nonzero()[0]
             if prefilter and len(rows) and len(rows) * _ROWS_PER_PARSE > rows[-1] - rows[0]:
                 found = self._with_needles(prefilter, rows[0], rows[-1] + 1)
                 rows = rows if found is None else found[wanted[found]]
@@ -120,15 +120,17 @@ class GroupRows:
             parts += [(part.data, part.bounds[items]) for part in (headers.names, headers.values)]
         pieces = [data[bounds[0] : bounds[-1]] for data, bounds in parts]
         # The prefilter may choose other needles in each call, so it must see all parts at once.
-        found = prefilter.positions_in(b"".join(pieces) if pieces[1:] else pieces[0].cast("B"))
-        if found is None:
+        joined, caseless = b"".join(pieces) if pieces[1:] else pieces[0].cast("B"), None
+        if not self._segment.may_have_disguises(self.number):
+            caseless = (np.frombuffer(joined, np.uint8) | CASE_BIT).data
+        if (found := prefilter.positions_in(joined, caseless)) is None:
             return None
         positions, has_needle = np.array(found, np.int64), np.zeros(end - start, bool)
         for (_, bounds), piece in zip(parts, pieces, strict=True) if found else ():
             inside = positions[within(positions, range(len(piece)))] + bounds[0]
             has_needle[bounds.searchsorted(inside, "right") - 1] = True
             positions -= len(piece)
-        return start + np.flatnonzero(has_needle)
+        return start + has_needle.nonzero()[0]
 
     def _decoded(self, rows: Numbers) -> Iterator[Candidate]:
         keys, values, headers = self._contents

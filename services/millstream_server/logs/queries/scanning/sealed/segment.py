@@ -93,6 +93,10 @@ class SearchedSegment:
             self.needs_refresh = True
             return groups
 
+    def may_have_disguises(self, group: int) -> bool:
+        """False if the index shows that a row group spells all its texts literally."""
+        return self._index is None or self._index.has_disguises(group)
+
     def count_summaries(self) -> CountSummaries | None:
         """Return the stored counts of all row groups, if they are usable."""
         return self._summary(COUNT_SUMMARIES, CountSummaries)

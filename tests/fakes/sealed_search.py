@@ -1,0 +1,75 @@
+"""Runs the broker's search over one partition, both as batches and as sealed files."""
+
+import os
+from itertools import pairwise
+
+from millstream.record import parse_header
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.scanning.batch_source import BatchSource
+from millstream_server.logs.queries.scanning.scan import scan
+from millstream_server.logs.queries.scanning.sealed.scanner import SealedScanner
+from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.sealing.run import run_job
+from millstream_server.storage.sealed.jobs import PlainSource, RewriteJob, Rewritten, SealedPaths
+from tests.fakes.memory_search import MemoryCluster
+from tests.fakes.stored_batches import covered, framed
+
+
+class UnsealedLog(MemoryCluster):
+    def __init__(self, batches, aborted=()):
+        super().__init__(logs=[[]])
+        self.batches, self.aborted = batches, tuple(aborted)
+        self.end = covered(batches)[1]
+
+    async def log_ranges(self, ranges, *, wait):
+        return dict.fromkeys(ranges, pb.LogRange(end_offset=self.end))
+
+    async def search_chunk(self, partition, request):
+        covering = [
+            batch
+            for batch in self.batches
+            if (header := parse_header(batch)).next_offset > request.start_offset
+            and header.base_offset < request.end_offset
+        ]
+        return scan(BatchSource(framed(*covering), aborted=self.aborted), request, self.is_late)
+
+
+class SealedLog(UnsealedLog):
+    def __init__(self, folder, batches, aborted=(), *, files=1, group_bytes=4000):
+        super().__init__(batches, aborted)
+        #: The paths of each sealed segment, by its offsets.
+        self.segments = {}
+        for low, high in pairwise(len(batches) * part // files for part in range(files + 1)):
+            plain, offsets = folder / f"{low}.log", covered(batches[low:high])
+            source = PlainSource(
+                str(plain), plain.write_bytes(framed(*batches[low:high])), *offsets
+            )
+            paths = SealedPaths(*(f"{plain}.{kind}" for kind in SealedPaths.__struct_fields__))
+            job = RewriteJob((source,), paths, False, 0, self.aborted, group_bytes=group_bytes)
+            assert isinstance(result := run_job(job, SystemFiles()), Rewritten), result
+            self.segments[range(*offsets)] = paths
+        self.restart_worker()
+
+    def restart_worker(self):
+        self._scanner = SealedScanner(SystemFiles())
+        self.needs_refresh = False
+
+    async def search_chunk(self, partition, request):
+        chunk, divided = (request.start_offset, request.end_offset), pb.SearchSpanResponse()
+        for offsets, paths in self.segments.items():
+            start, end = max(chunk[0], offsets.start), min(chunk[1], offsets.stop)
+            if (start, end) == chunk:
+                return self._scan(request, paths)
+            if start < end:
+                divided.remaining.add(start_offset=start, end_offset=end)
+        return divided
+
+    def _scan(self, request, paths):
+        source = {
+            "parquet_path": os.fsencode(paths.parquet),
+            "index_path": os.fsencode(paths.index),
+        }
+        result = self._scanner.scan(pb.ScanTask(request=request, sealed=source), self.is_late)
+        self.needs_refresh |= result.needs_refresh
+        self.scans.append((request, result.response))
+        return result.response
