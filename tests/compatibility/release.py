@@ -24,6 +24,7 @@ from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
+from tests.compatibility.stored_sealed import store_sealed
 from tests.compatibility.stored_security import store_security
 from tests.compatibility.stored_transactions import store_transactions
 from tests.compatibility.surface import describe
@@ -78,6 +79,8 @@ def keep(name: str, working: Path) -> None:
         listeners=f"127.0.0.1:{port},EXTERNAL://127.0.0.1:0",
         log_retention_ms=-1,
         log_cleaner_backoff_ms=200,
+        log_seal_ms=100,
+        log_seal_niceness=0,
         raft_snapshot_entries=40,
     )
     node.start()
@@ -87,6 +90,7 @@ def keep(name: str, working: Path) -> None:
         stored = store(node.address)
         store_by_kafka(node.address, node.kafka_bootstrap, stored)
         _open_producer = store_transactions(node.address, node.kafka_bootstrap, stored)
+        store_sealed(node.address, stored)
         store_security(node.address, stored)
         stored["remembers_retention"] = True
         until_compacted(working / "data" / "log")

@@ -19,6 +19,7 @@ from tests.cluster.embedded_node import EmbeddedNode
 from tests.compatibility.release import NAMES, RELEASES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, check_topic, read_commits, read_rest
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
+from tests.compatibility.stored_sealed import check_sealed, seal_topics
 from tests.compatibility.stored_security import check_security
 from tests.compatibility.stored_transactions import check_transactions
 from tests.compatibility.surface import describe, missing
@@ -144,11 +145,41 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             check_security(node.address, security)
         if transactions := stored.get("transactions"):
             check_transactions(node.address, node.kafka_bootstrap, transactions)
+        if sealed := stored.get("sealed"):
+            check_sealed(node.address, sealed)
         if classic := stored.get("classic"):
             assert assignment_of(node.kafka_bootstrap, classic) == classic["assignment"]
         with Producer(bootstrap_servers=node.address) as producer:
             appended = producer.send_and_wait("plain", b"new", partition=0)
         ends = [row[1] for row in stored["topics"]["plain"] if row[0] == 0]
         assert appended.offset == ends[-1] + 1
+    finally:
+        node.stop()
+
+
+@pytest.mark.parametrize("name", RELEASES)
+def test_the_data_of_a_release_can_be_sealed_and_read_back_whole(name: str, tmp_path: Path) -> None:
+    unpack(name, tmp_path / "node")
+    stored = stored_by(name)
+    node = EmbeddedNode(
+        tmp_path / "node",
+        log_retention_ms=-1,
+        log_seal_ms=100,
+        log_seal_niceness=0,
+        transactional_id_expiration_ms=CENTURY_MS,
+    )
+    node.start()
+    try:
+        with Admin(bootstrap_servers=node.address) as admin:
+            compacted = [topic for topic in stored["topics"] if topic.endswith(COMPACTED)]
+            admin.alter_configs({topic: {"cleanup.policy": "delete"} for topic in compacted})
+        transactions = stored.get("transactions")
+        seal_topics(node.address, list(stored["topics"]), with_transactions=bool(transactions))
+        for topic, rows in stored["topics"].items():
+            check_topic(node.address, topic, rows)
+            if topic not in compacted:
+                assert read_by_kafka(node.kafka_bootstrap, topic, len(rows)) == rows
+        if transactions:
+            check_transactions(node.address, node.kafka_bootstrap, transactions)
     finally:
         node.stop()
