@@ -45,7 +45,7 @@ class Filling:
     def __init__(self, context: BrokerContext) -> None:
         self._context = context
         # Readers of the same records, such as two followers, share one job.
-        self._fills: dict[Fill, asyncio.Task[FilledSpan | None]] = {}
+        self._fills: dict[tuple[str, int], asyncio.Task[FilledSpan | None]] = {}
         # The event loop keeps only weak references to tasks.
         self._reads: set[asyncio.Task[None]] = set()
         self._is_evicting = False
@@ -62,10 +62,8 @@ class Filling:
             return read()
 
         while True:
-            if fill not in self._fills:
-                self._fills[fill] = task = asyncio.create_task(self._fill(log, fill), name="fill")
-                task.add_done_callback(partial(self._filled, fill))
-            if (filled := await asyncio.shield(self._fills[fill])) is not None:
+            task = self._start(log, fill)
+            if not fill.is_ahead and (filled := await asyncio.shield(task)) is not None:
                 while sum(span.memory_bytes for span in held) > CACHE_BYTES // 2:
                     held.popleft()
                 held.append(filled)
@@ -97,12 +95,22 @@ class Filling:
         self._reads.add(task)
         task.add_done_callback(self._reads.discard)
 
+    def _start(self, log: Log, fill: Fill) -> asyncio.Task[FilledSpan | None]:
+        key = fill.job.parquet_path, fill.offset
+        if key not in self._fills:
+            self._fills[key] = asyncio.create_task(self._fill(log, fill), name="fill")
+            self._fills[key].add_done_callback(partial(self._filled, key))
+        return self._fills[key]
+
     async def _fill(self, log: Log, fill: Fill) -> FilledSpan | None:
+        # Another job may have finished since the read has looked.
+        if (span := log.directory.filled.find(fill.job.parquet_path, fill.offset)) is not None:
+            return span
         result = await run_with_retries(self._context.fills, fill.job)
         return await run_job(self._context.reads, partial(accept_fill, log, fill, result))
 
-    def _filled(self, fill: Fill, task: asyncio.Task[FilledSpan | None]) -> None:
-        del self._fills[fill]
+    def _filled(self, key: tuple[str, int], task: asyncio.Task[FilledSpan | None]) -> None:
+        del self._fills[key]
         if not task.cancelled() and task.exception() is None:
             self._evict_later()
 

@@ -6,13 +6,17 @@ to other content.
 """
 
 from bisect import bisect_right
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from threading import Lock
 
 from millstream.record import iterate_frames, parse_header
+from millstream_server.storage.model.log_key import LogKey
 
 CACHE_BYTES = 64 * 1024 * 1024
-_READ_AHEAD_BYTES = 4 * 1024 * 1024
+# A fill ends with its row group, which is usually somewhat smaller than this.
+_FILL_BYTES_MAX = 5 * 1024 * 1024
+# The number of readers of one log that can be recognized as reading in order.
+_ENDS_KEPT = 16
 # Every span counts as at least this large. That limits their number, and so the cost of a lookup.
 _SPAN_BYTES_MIN = 16 * 1024
 _BATCH_OVERHEAD_BYTES = 80
@@ -21,8 +25,11 @@ _BATCH_OVERHEAD_BYTES = 80
 class FilledSpan:
     """Consecutive batches of a sealed segment, none of which is a placeholder."""
 
-    def __init__(self, parquet_path: str, frames: bytes) -> None:
+    def __init__(self, key: LogKey, parquet_path: str, frames: bytes) -> None:
+        self.key = key
         self.parquet_path = parquet_path
+        # True if the span continues another one, until a reader has claimed its read-ahead.
+        self.is_sequential = False
         self._frames = frames
         # The boundaries of the batches, including the end of the last batch.
         self._offsets: list[int] = []
@@ -36,13 +43,16 @@ class FilledSpan:
         overhead_bytes = _BATCH_OVERHEAD_BYTES * len(self._offsets)
         self.memory_bytes = max(_SPAN_BYTES_MIN, len(frames) + overhead_bytes)
 
-    def read(self, offset: int, bytes_max: int, end_offset: int) -> bytes:
-        """Return frames within the limits of ``Log.read``. The span must contain ``offset``."""
+    def read(self, offset: int, bytes_max: int, end_offset: int) -> tuple[bytes, int]:
+        """Return frames within the limits of ``Log.read``, and the offset after them. The span must
+        contain ``offset``."""
         offsets, positions = self._offsets, self._positions
         first = bisect_right(offsets, offset) - 1
         fitting = bisect_right(positions, positions[first] + bytes_max) - 1
         end = min(max(fitting, first + 1), bisect_right(offsets, end_offset) - 1)
-        return self._frames[positions[first] : positions[end]] if end > first else b""
+        if end <= first:
+            return b"", offset
+        return self._frames[positions[first] : positions[end]], offsets[end]
 
 
 class FilledSpans:
@@ -50,9 +60,12 @@ class FilledSpans:
 
     def __init__(self) -> None:
         self.size_bytes = 0
-        # The value is True if the span was used since the last call of ``drop_unused``.
+        # In the order of eviction. The value is True if the span was used since the last call of
+        # ``drop_unused``.
         self._spans: OrderedDict[FilledSpan, bool] = OrderedDict()
         self._by_path: dict[str, list[FilledSpan]] = {}
+        # For each log that is being read, the offsets at which its latest spans end.
+        self._ends: dict[LogKey, deque[int]] = {}
         self._lock = Lock()
 
     def find(self, parquet_path: str, offset: int) -> FilledSpan | None:
@@ -64,13 +77,33 @@ class FilledSpans:
                     return span
         return None
 
-    def read_ahead_bytes(self, parquet_path: str, offset: int) -> int:
-        """Return how much to fill at an offset for later reads: nothing unless the file is being
-        read in order, and no more than the cache can keep for all files that are being read."""
+    def fill_bytes(self, key: LogKey, offset: int) -> int:
+        """Return how much to fill at an offset for later reads: nothing unless the log is being
+        read in order, and no more than the cache can keep for all logs that are being read."""
         with self._lock:
-            if all(span.next_offset != offset for span in self._by_path.get(parquet_path, ())):
+            if offset not in self._ends.get(key, ()):
                 return 0
-            return min(_READ_AHEAD_BYTES, CACHE_BYTES // (2 * len(self._by_path)))
+            return min(_FILL_BYTES_MAX, CACHE_BYTES * 3 // (4 * len(self._ends)))
+
+    def claim_read_ahead(self, span: FilledSpan) -> bool:
+        """Return True, at most once for each span, if the next span should be filled now."""
+        with self._lock:
+            is_due, span.is_sequential = span.is_sequential, False
+            return is_due and 2 * _FILL_BYTES_MAX * len(self._ends) <= CACHE_BYTES
+
+    def add(self, span: FilledSpan) -> None:
+        """Cache a span that has just been filled."""
+        self.keep(span)
+        with self._lock:
+            ends = self._ends.setdefault(span.key, deque(maxlen=_ENDS_KEPT))
+            span.is_sequential = span.base_offset in ends
+            ends.append(span.next_offset)
+
+    def evict_first(self, span: FilledSpan) -> None:
+        """Make a span the next to be evicted, because it has been read to its end."""
+        with self._lock:
+            if span in self._spans:
+                self._spans.move_to_end(span, last=False)
 
     def keep(self, span: FilledSpan) -> None:
         """Make a span the most recently used, and evict others if the cache is full."""
@@ -90,6 +123,8 @@ class FilledSpans:
                     self._spans[span] = False
                 else:
                     self._drop(span)
+            for key in self._ends.keys() - {span.key for span in self._spans}:
+                del self._ends[key]
 
     def _use(self, span: FilledSpan) -> None:
         self._spans[span] = True

@@ -67,14 +67,15 @@ class LogReader:
 
 
 def accept_fill(files: LogFiles, fill: Fill, result: Result) -> FilledSpan | None:
-    """Cache and return the batches that a worker has rebuilt. Returns None if their segment has
-    left the log. In both cases, the read should be retried. Raises StorageError."""
+    """Cache and return the batches that a worker has rebuilt. Returns None after a failure that
+    a retry of the read resolves, such as a replaced file. Raises StorageError."""
     if isinstance(result, Failed):
-        check_job_failure(files, fill.segment, fill.generation, result)
+        if not fill.is_ahead:  # Otherwise the read that needs these batches reports the failure.
+            check_job_failure(files, fill.segment, fill.generation, result)
         return None
     assert isinstance(result, Filled)
-    span = FilledSpan(fill.job.parquet_path, result.frames)
-    files.directory.filled.keep(span)
+    span = FilledSpan(files.key, fill.job.parquet_path, result.frames)
+    files.directory.filled.add(span)
     return span
 
 

@@ -28,15 +28,19 @@ _JOB_BATCHES_MAX = 1024
 
 
 class Fill(Struct, frozen=True):
-    """A job that a read waits for, and the state of the log when the read began."""
+    """A job that a read has asked for, and the state of the log at that time."""
 
     job: FillJob
     segment: SealedSegment
+    offset: int
     generation: int
+    # True if only a later read will need the result. The read may then be retried at once, so that
+    # the worker and the reader run in parallel.
+    is_ahead: bool
 
 
 class UnfilledError(StorageError):
-    """A worker must rebuild batches before the read can succeed."""
+    """The read must be retried, after a worker has been given a job."""
 
     def __init__(self, fill: Fill) -> None:
         super().__init__("the records are sealed, and have not been rebuilt yet")
@@ -48,35 +52,58 @@ def read_sealed(
 ) -> bytes:
     """Read frames within the limits of ``Log.read``, which apply to the rebuilt batches. Raises
     UnfilledError, CorruptSegmentError and OSError."""
-    generation, spans, path = files.generation, files.directory.filled, segment.parquet_path
-    if (span := spans.find(path, offset)) is not None:
-        # The segment may have been truncated since the span was filled.
-        return span.read(offset, bytes_max, min(end_offset, segment.tail.next_offset))
-    start = segment.position_of(offset)
+    spans, path = files.directory.filled, segment.parquet_path
+    # A span may extend beyond a segment that has been truncated.
+    end_offset = min(end_offset, segment.tail.next_offset)
+    if (span := spans.find(path, offset)) is None:
+        return _read_outline(files, segment, offset, bytes_max, end_offset)
+    ahead = span.next_offset
+    if ahead < end_offset and spans.claim_read_ahead(span) and spans.find(path, ahead) is None:
+        raise UnfilledError(_fill(files, segment, ahead, bytes_max, end_offset, is_ahead=True))
+    frames, next_offset = span.read(offset, bytes_max, end_offset)
+    if next_offset == span.next_offset:
+        spans.evict_first(span)
+    return frames
+
+
+def _read_outline(
+    files: LogFiles, segment: SealedSegment, offset: int, bytes_max: int, end_offset: int
+) -> bytes:
+    """Return batches that the outline holds verbatim, unless a placeholder is among them."""
+    frames: list[bytes] = []
+    start, bytes_left = segment.position_of(offset), bytes_max
     with segment.store.reading() as file:
-        frames: list[bytes] = []
-        bytes_left = bytes_max
         for header, frame, size in _outline_frames(file, start, segment.size):
-            if is_placeholder(header) and not frames:
-                wanted = max(bytes_max, spans.read_ahead_bytes(path, offset))
-                job = FillJob(path, _frames_to_fill(file, start, segment.size, wanted, end_offset))
-                raise UnfilledError(Fill(job, segment, generation))
-            is_full = bool(frames) and size > bytes_left
-            if is_full or is_placeholder(header) or header.next_offset > end_offset:
+            if frames and (size > bytes_left or header.base_offset >= end_offset):
+                break
+            if is_placeholder(header):
+                raise UnfilledError(_fill(files, segment, offset, bytes_max, end_offset))
+            if header.next_offset > end_offset:
                 break
             frames.append(frame)
             bytes_left -= size
     return b"".join(frames)
 
 
-def _frames_to_fill(file: File, start: int, end: int, wanted_bytes: int, end_offset: int) -> bytes:
-    frames = []
-    for header, frame, size in _outline_frames(file, start, end):
-        frames.append(frame)
-        wanted_bytes -= size
-        if wanted_bytes <= 0 or header.next_offset >= end_offset or len(frames) == _JOB_BATCHES_MAX:
-            break
-    return b"".join(frames)
+def _fill(
+    files: LogFiles,
+    segment: SealedSegment,
+    offset: int,
+    bytes_max: int,
+    end_offset: int,
+    *,
+    is_ahead: bool = False,
+) -> Fill:
+    generation, start, frames = files.generation, segment.position_of(offset), []
+    wanted = max(bytes_max, files.directory.filled.fill_bytes(files.key, offset))
+    with segment.store.reading() as file:
+        for header, frame, size in _outline_frames(file, start, segment.size):
+            frames.append(frame)
+            wanted -= size
+            if wanted <= 0 or header.next_offset >= end_offset or len(frames) == _JOB_BATCHES_MAX:
+                break
+    job = FillJob(segment.parquet_path, b"".join(frames), single_group=True)
+    return Fill(job, segment, offset, generation, is_ahead)
 
 
 def _outline_frames(file: File, start: int, end: int) -> Iterator[tuple[BatchHeader, bytes, int]]:

@@ -127,15 +127,25 @@ def test_a_lookup_passes_more_overstated_timestamps_than_the_cache_can_hold(monk
     assert filled(log, log.find_offset, 9, log.end_offset, progress={}) == (9, 9)
 
 
-def test_only_a_reader_that_continues_has_batches_filled_ahead():
-    log, counts = log_of_large_batches(12), []
-    for offset in range(12):
+def fills_for(log, offsets):
+    """Read each offset, and return whether each fill was a read-ahead, and its offsets."""
+    fills = []
+    for offset in offsets:
         try:
-            log.read(offset, 1, 12)
+            log.read(offset, 1, log.end_offset)
         except UnfilledError as error:
-            counts.append(len(headers_in(error.fill.job.frames)))
-            accept_fill(log, error.fill, run_job(error.fill.job, log.directory.files))
-    assert counts == [1, 11]
+            span = accept_fill(log, error.fill, run_job(error.fill.job, log.directory.files))
+            fills.append((error.fill.is_ahead, range(span.base_offset, span.next_offset)))
+    return fills
+
+
+def test_only_a_reader_that_continues_has_batches_filled_ahead():
+    log = log_of_large_batches(36)
+    assert fills_for(log, (20, 7)) == [(False, range(20, 21)), (False, range(7, 8))]
+    empty_the_cache(log)
+    fills = fills_for(log, range(36))
+    assert [is_ahead for is_ahead, _ in fills] == [False, False, True, True]
+    assert [offset for _, offsets in fills for offset in offsets] == list(range(36))
 
 
 def test_the_cache_is_bounded_and_drops_what_is_not_used(monkeypatch):
