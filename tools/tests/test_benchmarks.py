@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from collections import Counter
 
 import pytest
 
@@ -13,6 +14,8 @@ from tests.cluster.request_cost.versions import BenchmarkError
 from tests.repository import ROOT
 from tools.benchmarks.peers.measures import advantages, rivals
 from tools.benchmarks.report import Report
+from tools.benchmarks.search.lines import BUCKET_MS, RARE_LITERAL, Lines, count_in
+from tools.benchmarks.search.timing import worker_cpu_seconds
 from tools.benchmarks.small.raw_senders import GrpcSender, KafkaSender, send_for
 from tools.benchmarks.transactions.goals import COLUMNS, add_goals, title
 
@@ -64,6 +67,33 @@ def test_a_report_prints_medians_ranges_and_missed_goals(capsys) -> None:
     assert "900 (800–1,500)" in printed
     assert printed.count("MISSED") == 2
     assert json.loads(printed.splitlines()[-1])["figures"]["value"]["no goal"] == [5]
+
+
+def test_the_facts_about_generated_log_lines_are_true() -> None:
+    lines = Lines(count_in(2))
+    records = list(lines)
+    assert list(lines) == records
+    facts, text = lines.facts, b"".join(value + b"\n" for _, value in records).decode()
+    parsed = [(time_ms, json.loads(value)) for time_ms, value in records]
+    assert facts.size_bytes == len(text) == pytest.approx(2e6, rel=0.01)
+    assert len({line["span_id"] for _, line in parsed}) == lines.count
+    assert text.count(RARE_LITERAL) == 1
+    for trace_id, request_id, count in facts.requests:
+        assert text.count(trace_id) == text.count(request_id) == count
+    assert facts.histogram == Counter(
+        (time_ms - time_ms % BUCKET_MS, line["level"]) for time_ms, line in parsed
+    )
+    assert facts.responses == Counter(
+        (line["path"], str(line["status"])) for _, line in parsed if "path" in line
+    )
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_the_cpu_time_of_workers_includes_those_that_have_exited() -> None:
+    before_s = worker_cpu_seconds(os.getpid())
+    busy = "import time\nwhile time.process_time() < 0.2: pass"
+    subprocess.run([sys.executable, "-c", busy], check=True)
+    assert worker_cpu_seconds(os.getpid()) - before_s > 0.1
 
 
 @pytest.mark.campaign

@@ -2,7 +2,6 @@
 
 import asyncio
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -56,7 +55,7 @@ def _write_lines(address: str, places: list[TopicPartition]) -> None:
     """Write to the partitions in turn, so that each of the newest lines is in another partition.
     This is the most expensive layout for a newest-first search."""
     count = _PARTITION_LINES * len(places)
-    lines = Lines(round(time.time() * 1000)).generate(count, _SPAN_MS // count)
+    lines = Lines(count, _SPAN_MS)
     with Producer(
         bootstrap_servers=address, linger_ms=10_000, delivery_timeout_ms=_TIMEOUT_MS
     ) as producer:

@@ -1,1 +1,1 @@
-"""``make bench NAME=search``: measures the speed of searches, and their effect on producers."""
+"""``make bench NAME=search``: measures how logs are stored and searched."""

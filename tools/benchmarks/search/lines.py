@@ -1,57 +1,164 @@
-"""Generates any amount of JSON log lines quickly, by repeating a day of the sample logs."""
+"""Generates the JSON log lines of a shop, and notes what searches must find in them.
 
-import json
+Every request has fresh IDs, because repeated lines would flatter both compression and the index.
+"""
+
+import time
+from collections import Counter
 from collections.abc import Iterator
-from itertools import takewhile
 from random import Random
+from typing import NamedTuple
 
-from millstream_server.cli.local.sample.traffic import sample_lines
 from millstream_server.runtime.text.time_formats import format_timestamp
 
-# Only one line of a log contains this ID.
-RARE_LITERAL = "5be07c41d9a3f268"
+# Only one line of a log contains this word.
+RARE_LITERAL = "deadlock"
 FIELD_QUERY = "service=shop level=error"
 FIELD_FILTER = 'select(.service == "shop" and .level == "ERROR")'
-_SAMPLE_END_MS = 1_800_000_000_000
-_START = b'{"time":"'
-_TIME_END = len(_START) + len(format_timestamp(_SAMPLE_END_MS))
+DAY_MS = 86_400_000
+#: The interval of the console's histogram for a day.
+BUCKET_MS = 15 * 60_000
+
+_MEAN_BYTES = 317
+_SAMPLED_REQUESTS = 9
+_ITEMS = (
+    *("teapot", "blender", "mug", "toaster", "kettle", "lamp", "chair", "table", "pillow"),
+    *("carpet", "shelf", "mirror", "candle", "basket", "towel", "spoon", "plate", "clock"),
+    *("vase", "stool"),
+)
+_STATUSES = (200,) * 16 + (201, 302, 304, 404)
+_AGENTS = [
+    f"Mozilla/5.0 ({system}) AppleWebKit/537.36 Chrome/{version}.0.0.0 Safari/537.36"
+    for version in range(120, 140)
+    for system in (
+        "X11; Linux x86_64",
+        "Windows NT 10.0; Win64; x64",
+        "Macintosh; Intel Mac OS X 10_15_7",
+        "Linux; Android 14",
+    )
+]
+_EXCEPTION = (
+    r',"exception":"Traceback (most recent call last):\n'
+    r"  File \"/srv/shop/views.py\", line %d, in checkout\n    charge(order)\n"
+    r"  File \"/srv/shop/payments.py\", line %d, in charge\n"
+    r"    response = client.post(url, json=body)\n"
+    'TimeoutError: payments did not answer within 5 s"'
+)
+_HOSTS = {
+    service: [
+        f'"service":"{service}","host":"{service}-{host}","pid":{1000 + len(service) * 37 + host}'
+        for host in range(1, 5)
+    ]
+    for service in ("auth", "gateway", "inventory", "orders", "payments", "search", "shop")
+}
+
+# The service, level, logger, message and further members of a line.
+_Step = tuple[str, str, str, str, str]
+_RARE_STEP = ("orders", "ERROR", "db", f"{RARE_LITERAL} detected while updating reservations", "")
+
+
+class Request(NamedTuple):
+    """A request to the shop, and the number of its lines."""
+
+    trace_id: str
+    request_id: str
+    lines: int
+
+
+class Facts:
+    """Describes the lines that were generated so far."""
+
+    def __init__(self) -> None:
+        #: The size as a plain file.
+        self.size_bytes = 0
+        #: Some requests, spread evenly over the log.
+        self.requests: list[Request] = []
+        #: The timestamp and service of each error.
+        self.errors: list[tuple[int, str]] = []
+        #: The number of lines by the start of their time bucket and their level.
+        self.histogram: Counter[tuple[int, str]] = Counter()
+        #: The number of the gateway's lines by path and status.
+        self.responses: Counter[tuple[str, str]] = Counter()
+
+    def field_hits(self, since_ms: int = 0) -> int:
+        """Return the number of lines that match the field query."""
+        return sum(time_ms >= since_ms and service == "shop" for time_ms, service in self.errors)
+
+
+def count_in(megabytes: float) -> int:
+    """Return the number of lines that have about this size."""
+    return round(megabytes * 1e6 / _MEAN_BYTES)
 
 
 class Lines:
-    """Logs that all end with the same lines at ``end_ms``, whatever their size."""
+    """A log of ``count`` lines that ends now. Each iteration yields the same timestamps and values,
+    oldest first, and collects ``facts`` anew."""
 
-    def __init__(self, end_ms: int) -> None:
-        self.end_ms = end_ms
-        endless = sample_lines(_SAMPLE_END_MS, Random(1))
-        day = [
-            one.value for one in takewhile(lambda one: one.timestamp_ms < _SAMPLE_END_MS, endless)
-        ]
-        self._rests = [value[_TIME_END:] for value in day]
-        parsed = [json.loads(value) for value in day]
-        self._matches = [(one["service"], one["level"]) == ("shop", "ERROR") for one in parsed]
-        self._mean_bytes = sum(map(len, day)) / len(day) + 1
+    def __init__(self, count: int, span_ms: int = DAY_MS) -> None:
+        self.count = count
+        self.end_ms = time.time_ns() // 1_000_000
+        self.start_ms = self.end_ms - span_ms
+        self.facts = Facts()
 
-    def count_in(self, megabytes: float) -> int:
-        """Return the number of lines that have about this size."""
-        return round(megabytes * 1e6 / self._mean_bytes)
+    def __iter__(self) -> Iterator[tuple[int, bytes]]:
+        facts = self.facts = Facts()
+        random, written, order, has_rare_line = Random(1), 0, 0, False
+        while written < self.count:
+            time_ms = self.start_ms + (self.end_ms - self.start_ms) * written // self.count
+            time_text, bucket_ms = format_timestamp(time_ms), time_ms - time_ms % BUCKET_MS
+            trace_id, request_id = random.randbytes(16).hex(), random.randbytes(4).hex()
+            steps, response = _request(random, order)
+            if not has_rare_line and written >= self.count // 3:
+                steps, has_rare_line = [_RARE_STEP, *steps], True
+            del steps[self.count - written :]
+            if written * _SAMPLED_REQUESTS >= (len(facts.requests) + 0.5) * self.count:
+                facts.requests.append(Request(trace_id, request_id, len(steps)))
+            for service, level, logger, message, rest in steps:
+                value = (
+                    f'{{"time":"{time_text}","level":"{level}","message":"{message}",'
+                    f'"logger":"{service}.{logger}",{_HOSTS[service][random.getrandbits(2)]},'
+                    f'"trace_id":"{trace_id}","span_id":"{random.getrandbits(64):016x}",'
+                    f'"request_id":"{request_id}"{rest}}}'
+                ).encode()
+                facts.size_bytes += len(value) + 1
+                facts.histogram[bucket_ms, level] += 1
+                if level == "ERROR":
+                    facts.errors.append((time_ms, service))
+                if service == "gateway":
+                    facts.responses[response] += 1
+                yield time_ms, value
+            written += len(steps)
+            order += 1
 
-    def field_hits(self, count: int) -> int:
-        """Return how many of the last ``count`` lines match the field query."""
-        days, rest = divmod(count, len(self._rests))
-        return days * sum(self._matches) + sum(self._matches[::-1][:rest])
 
-    def generate(self, count: int, gap_ms: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the timestamp and value of each line, oldest first. The middle line is the rare
-        one."""
-        rests, second, start = self._rests, None, b""
-        endings = [b"%03dZ" % milliseconds for milliseconds in range(1000)]
-        rare_age = count // 2
-        for age in reversed(range(count)):
-            timestamp_ms = self.end_ms - age * gap_ms
-            if timestamp_ms // 1000 != second:
-                second = timestamp_ms // 1000
-                start = _START + format_timestamp(timestamp_ms)[:-4].encode()
-            rest = rests[-1 - age % len(rests)]
-            if age == rare_age:
-                rest = b'%s,"job_id":"%s"}' % (rest[:-1], RARE_LITERAL.encode())
-            yield timestamp_ms, start + endings[timestamp_ms % 1000] + rest
+def _request(random: Random, order: int) -> tuple[list[_Step], tuple[str, str]]:
+    """Return the lines of a request, and its path and status."""
+    choice, number = random.choice, random.randrange
+    user, item = int(random.paretovariate(0.3)) % 200_000, choice(_ITEMS)
+    path, status = f"/products/{item}", choice(_STATUSES)
+    took_ms = int(random.lognormvariate(3.5, 1))
+    stock = f',"sku":"{item}-{number(400)}","rows":{number(30)}'
+    steps = [("inventory", "DEBUG", "stock", f"Read stock of {item}", stock)]
+    if random.random() < 0.5:
+        message = f"Query for {choice(_ITEMS)} {choice(_ITEMS)} returned {number(900)} results"
+        steps.append(("search", "INFO", "query", message, f',"duration_ms":{took_ms // 3}'))
+    if random.random() < 0.4:
+        message = f"Charged {number(500, 90000) / 100:.2f} EUR for order {order}"
+        steps.append(("payments", "INFO", "cards", message, f',"user_id":{user}'))
+    if random.random() < 0.05:
+        message = f"Cache miss for cart:{user}, retry {number(1, 4)} of 3"
+        steps.append(("shop", "WARNING", "cache", message, ""))
+    if random.random() < 0.004:
+        status, exception = 502, _EXCEPTION % (choice((41, 88)), choice((17, 29)))
+        steps.append(("shop", "ERROR", "checkout", f"Checkout of order {order} failed", exception))
+    access = (
+        f',"path":"{path}","status":{status},"duration_ms":{took_ms + 2},'
+        f'"bytes":{number(300, 90000)},"client_ip":"203.0.{user % 250}.{user // 250 % 250}",'
+        f'"user_agent":"{_AGENTS[user % len(_AGENTS)]}"'
+    )
+    steps += [
+        ("shop", "INFO", "views", f"Rendered {path}", f',"user_id":{user},"duration_ms":{took_ms}'),
+        ("auth", "INFO", "session", f"Session of user {user} is valid", ""),
+        ("gateway", "INFO", "access", f"GET {path} {status}", access),
+    ]
+    return steps, (path, str(status))

@@ -6,6 +6,7 @@ from millstream import Admin, NewTopic, Producer, search
 from tests.cluster.embedded_node import EmbeddedNode
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Lines
+from tools.benchmarks.search.nodes import running_node
 from tools.benchmarks.search.timing import WrongHitsError, cpu_seconds_with_workers
 from tools.figures import progress
 
@@ -21,11 +22,18 @@ _HITS_GROWTH_MAX = 1.25
 _LOADING_MS = 600_000
 
 
-def measure_scaling(node: EmbeddedNode, lines: Lines, report: Report) -> None:
+def measure_scaling(report: Report) -> None:
     """Search topics whose partitions were written at the same time. Raises
     WrongHitsError."""
+    with running_node() as node:
+        _measure(node, report)
+
+
+def _measure(node: EmbeddedNode, report: Report) -> None:
     per_hit_s = {}
-    records = list(lines.generate(max(_HITS), gap_ms=10))
+    lines = Lines(max(_HITS))
+    # With a timestamp of its own for each line, a time range selects an exact number of hits.
+    records = [(lines.start_ms + 10 * number, value) for number, (_, value) in enumerate(lines)]
     for partitions in _PARTITIONS:
         topic = f"spread-{partitions}"
         _deal_out(node.address, topic, partitions, records)

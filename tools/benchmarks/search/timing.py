@@ -1,8 +1,12 @@
-"""Times searches, and checks their hits."""
+"""Times searches, and checks their results."""
 
+import os
+import reprlib
 import statistics
+import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from tests.cluster.process_status import cpu_seconds
@@ -12,7 +16,7 @@ _TURNS_PER_RUN = 5
 
 
 class WrongHitsError(Exception):
-    """A search returned another number of hits than its log contains."""
+    """A search returned other hits or counts than its log contains."""
 
 
 class Timer:
@@ -33,15 +37,15 @@ class Timer:
     ) -> float:
         """Return the median seconds of ``work``, which returns its number of hits. Raises
         WrongHitsError."""
-        runs_s = [_run(name, work, hits) for _ in range(1 if once else self._repeat)]
+        runs_s = [seconds_of(name, work, hits) for _ in range(1 if once else self._repeat)]
         if megabytes:
             self._report.add(f"{name}, MB/s", *(megabytes / seconds for seconds in runs_s))
         return self._add(name, runs_s)
 
-    def timed_in_turns(self, works: Mapping[str, Callable[[], int]], hits: int) -> list[float]:
+    def timed_in_turns(self, works: Mapping[str, tuple[Callable[[], int], int]]) -> list[float]:
         """Like ``timed``, but alternate many short runs, so that noise affects all works alike."""
         turns = [
-            [_run(name, work, hits) for name, work in works.items()]
+            [seconds_of(name, work, hits) for name, (work, hits) in works.items()]
             for _ in range(_TURNS_PER_RUN * self._repeat)
         ]
         return list(map(self._add, works, zip(*turns, strict=True)))
@@ -51,15 +55,37 @@ class Timer:
         return statistics.median(runs_s)
 
 
-def cpu_seconds_with_workers(pid: int) -> float:
-    """Return the CPU time of a broker and its worker processes so far."""
-    workers = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return sum(map(cpu_seconds, (pid, *map(int, workers))))
-
-
-def _run(name: str, work: Callable[[], int], hits: int) -> float:
+def seconds_of(name: str, work: Callable[[], object], expected: object) -> float:
+    """Time one run. Raises WrongHitsError."""
     begin_s = time.perf_counter()
     found = work()
-    if found != hits:
-        raise WrongHitsError(f"{name}: {found} hits instead of {hits}")
-    return time.perf_counter() - begin_s
+    seconds = time.perf_counter() - begin_s
+    if found != expected:
+        raise WrongHitsError(f"{name}: {reprlib.repr(found)} instead of {reprlib.repr(expected)}")
+    return seconds
+
+
+def printed_lines(*command: str) -> int:
+    """Run a program, and count the lines of its output."""
+    # The output goes to a pipe, because grep stops at the first hit if it goes to /dev/null.
+    return subprocess.check_output(command, env={**os.environ, "LC_ALL": "C"}).count(b"\n")
+
+
+def worker_pids(pid: int) -> list[int]:
+    """Return the process ids of a broker's workers."""
+    return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
+
+
+def worker_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a broker's workers so far, including those that have exited."""
+    while True:
+        workers = worker_pids(pid)
+        # These fields are cutime and cstime of proc_pid_stat(5).
+        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
+        with suppress(OSError):  # A worker has exited meanwhile.
+            return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(map(cpu_seconds, workers))
+
+
+def cpu_seconds_with_workers(pid: int) -> float:
+    """Return the CPU time of a broker and its workers so far."""
+    return cpu_seconds(pid) + worker_cpu_seconds(pid)

@@ -25,10 +25,9 @@ TITLES = {
 
 def measure(comparison: Comparison) -> None:
     """Let each version's command line read from a broker of the same version."""
-    lines = Lines(time.time_ns() // 1_000_000).generate(_CHUNK_RECORDS, 1)
     chunks = {
         "pipe_100": make_records(_CHUNK_RECORDS, 100)[1],
-        "pipe_logs": [value for _, value in lines],
+        "pipe_logs": [value for _, value in Lines(_CHUNK_RECORDS)],
     }
     mean_bytes = sum(map(len, chunks["pipe_logs"])) / _CHUNK_RECORDS
     comparison.notes.append(f"The log lines have {mean_bytes:.0f} B on average.")
