@@ -239,7 +239,7 @@ bench/transactions: setup ## Compare the throughput and commit latency of transa
 bench/small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.small
 
-bench/search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS ONLY BASELINE CORPUS
+bench/search: setup ## Measure disk use, sealing and searches of logs, beside grep: MEGABYTES REPEAT SECONDS ONLY BASELINE CORPUS VICTORIALOGS
 	@$(BIN)/python -m tools.benchmarks.search
 
 bench/otlp: setup ## Compare a broker's CPU time per OTLP line with an earlier version: BASELINE REPEAT SECONDS
