@@ -1,4 +1,5 @@
-"""Compares the replicas of a partition byte for byte, up to the lowest log end offset."""
+"""Compares the replicas of a partition up to the lowest log end offset: byte for byte, or record by
+record if any of them has sealed segments."""
 
 import struct
 from collections.abc import Iterator, Mapping
@@ -6,6 +7,7 @@ from pathlib import Path
 
 from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import BROKER_BYTES
+from tests.checker.stored_logs import entries_of, segments_in_use
 
 # The fields that differ between replicas: header_crc (a tag and four bytes) and the synced end
 # offset (a tag and eight bytes).
@@ -19,14 +21,27 @@ class ReplicaFiles:
     def __init__(self, data_folder: Path, topic_id: bytes, partition: int) -> None:
         folders = sorted(data_folder.rglob(f"{topic_id.hex()}-{partition}"))
         self.folder = folders[0] if folders else None
+        self._names = [path.name for path in self.folder.iterdir()] if self.folder else []
+
+    @property
+    def sealed_count(self) -> int:
+        """The number of sealed segments."""
+        return sum(name.endswith(".outline") for name in self._names)
+
+    def records(self) -> Iterator[tuple[int, int, bytes]]:
+        """Like ``batches``, but yield each record and each marker."""
+        for name in segments_in_use(self._names):
+            for entry in entries_of(name, self._names, self._read):
+                yield entry.offset, entry.offset + 1, repr(tuple(entry)).encode()
+
+    def _read(self, name: str) -> bytes:
+        assert self.folder is not None
+        return (self.folder / name).read_bytes()
 
     def batches(self) -> Iterator[tuple[int, int, bytes]]:
         """Yield the base offset, the next offset and the bytes of each batch, without the fields
         that differ between replicas. Raises ValueError for an unreadable batch."""
-        if self.folder is None:
-            return
-        for path in sorted(self.folder.glob("*.log")):
-            data = path.read_bytes()
+        for data in map(self._read, segments_in_use(self._names)):
             for frame in iterate_frames(data):
                 header = parse_header(data, frame.batch_start, frame.end)
                 own_end = frame.batch_start + _OWN_BYTES
@@ -41,9 +56,14 @@ def compare(
     record."""
     problems: list[str] = []
     logs: dict[str, list[tuple[int, int, bytes]]] = {}
-    for broker, folder in data_folders.items():
+    replicas = {
+        name: ReplicaFiles(path, topic_id, partition) for name, path in data_folders.items()
+    }
+    is_sealed = any(files.sealed_count for files in replicas.values())
+    unit = "record" if is_sealed else "batch"
+    for broker, files in replicas.items():
         try:
-            logs[broker] = list(ReplicaFiles(folder, topic_id, partition).batches())
+            logs[broker] = list(files.records() if is_sealed else files.batches())
         except (ValueError, struct.error) as error:
             problems.append(f"{broker}: {error}")
             continue
@@ -56,7 +76,7 @@ def compare(
         for other in others:
             for one, two in zip(logs[first], logs[other], strict=False):
                 if one != two:
-                    problems.append(f"{first} and {other} differ in the batch at {one[0]}")
+                    problems.append(f"{first} and {other} differ in the {unit} at {one[0]}")
                     break
                 compared += len(one[2])
     return compared, problems

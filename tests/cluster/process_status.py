@@ -1,4 +1,4 @@
-"""Reads the CPU time, the memory and the signal handlers of another process on Linux."""
+"""Reads the CPU time, the memory and the state of another process on Linux."""
 
 import os
 import signal
@@ -18,6 +18,16 @@ def cpu_seconds(pid: int) -> float:
 def rss_megabytes(pid: int) -> float:
     """Resident memory of a process, MB (10^6 bytes). Raises OSError if it is gone."""
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES / 1e6
+
+
+def children(pid: int) -> list[int]:
+    """The processes that a process's main thread has started. Raises OSError if it is gone."""
+    return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
+
+
+def is_asleep(pid: int) -> bool:
+    """True if a process is neither running nor waiting for a disk. Raises OSError if it is gone."""
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] not in "RD"
 
 
 def catches(pid: int, number: signal.Signals) -> bool:

@@ -46,6 +46,7 @@ def test_under_faults_nothing_acknowledged_is_lost_doubled_or_reordered(tmp_path
     assert sum(result["faults"].values()) >= 3
     assert result["acknowledged"] > 1_000
     assert result["replica_bytes_compared"] > 100_000
+    assert result["sealed_segments_compared"] > 0
     assert result["realtime_lag_ms"]["max"] > 0
     assert result["realtime_lag_ms"]["at_end"] == 0
     assert result["transactions"]["processed_records"] > 0

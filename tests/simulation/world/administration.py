@@ -66,6 +66,16 @@ class Operator:
                     self.made.add(topic.name)
                 await asyncio.sleep(_RETRY_S)
 
+    def alter(self, topic: TopicPlan, configs: dict[str, str]) -> None:
+        """Change settings of a topic."""
+        self.process.spawn(self._alter(metadata.AlterConfigsRequest(topic=topic.name, set=configs)))
+
+    async def _alter(self, request: metadata.AlterConfigsRequest) -> None:
+        try:
+            await self._client.call(methods.ALTER_CONFIGS, request)
+        except MillstreamError as error:
+            self._world.count(f"admin_error_{error.code}")
+
     def churn(self) -> None:
         """Create a topic, delete it and create another under its name."""
         self._churned += 1

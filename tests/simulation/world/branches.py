@@ -12,6 +12,17 @@ from millstream_server.broker.app import BrokerApp
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
 
+# The branches of sealing, by the name of the world's counter.
+_SEALING = {
+    "seals": "45: segments sealed",
+    "seals_with_aborts": "45: aborted transaction sealed",
+    "merges": "45: sealed segments merged",
+    "sealed_trims": "45: sealed segment trimmed",
+    "unseals": "45: segment unsealed",
+    "fills": "45: batches rebuilt",
+    "sealed_catch_ups": "45: follower caught up from sealed segments",
+    "workers_killed": "45: worker killed",
+}
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (
     "1a: controller elected",
@@ -48,6 +59,7 @@ WANTED = (
     "34: recovery found rot",
     "34: recovery of an unclean stop",
     "37: empty directory",
+    *_SEALING.values(),
 )
 
 
@@ -135,6 +147,8 @@ class Branches:
                 counts[f"{rule}: {reason}" if rule != "39" else f"39: {api} {reason}"] += times
             if app.directory.offline_reason is not None:
                 counts["32: directory offline"] += 1
+        for name, branch in _SEALING.items():
+            counts[branch] = self._world.counts.get(name, 0)
         quorum = self._world.quorum.counts
         counts["1a: late forward of a deposed controller"] += quorum.get("late_forwards", 0)
         counts["1a: two believed to lead"] += quorum.get("two_leaders", 0)

@@ -16,6 +16,7 @@ from tests.checker.history import History
 from tests.simulation.world.logs_on_disk import LogKey, LogScan, StoredBatch
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.process import Process
+from tests.simulation.world.sealing.logs import SealedLogs
 from tests.simulation.world.world import World
 
 LOGS_EVERY_S = 0.5
@@ -71,6 +72,7 @@ class Invariants:
         # Every batch by (key, base offset, leader epoch).
         self._matching: dict[tuple[LogKey, int, int], StoredBatch] = {}
         self._scans: dict[tuple[str, LogKey], LogScan] = {}
+        self._sealed_logs = SealedLogs()
         # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
         self.acknowledged_end: dict[tuple[str, int], int] = {}
@@ -229,6 +231,8 @@ class Invariants:
         log = replica.log
         if log.failure is None and log.start_offset > log.end_offset:
             raise Violation("start-beyond-end", f"{machine.host}: {state} from {log.start_offset}")
+        if state.role is Role.FOLLOWING and self._world.settings.has_sealing:
+            self._sealed_logs.note_follower(self._world, replica)
         if log.start_offset:
             place = (state.topic, key[1])
             self.start_offsets[place] = max(log.start_offset, self.start_offsets.get(place, 0))
@@ -297,7 +301,9 @@ class Invariants:
                 sound = replica.log.failure is None and machine.host not in self.rotten_hosts
                 if not sound or replica.state.role is Role.IDLE:
                     continue
-                if replica.log.config.compacted:
+                if self._world.settings.has_sealing and not replica.internal:
+                    self._look_at_sealed_log(machine, key, replica)
+                elif replica.log.config.compacted:
                     self._look_at_compacted_log(machine, replica)
                 else:
                     self._look_at_log(machine, name, key, replica)
@@ -340,9 +346,16 @@ class Invariants:
             done += 1
         self._compared[name, key] = done
 
+    def _look_at_sealed_log(self, machine: BrokerMachine, key: LogKey, replica: Any) -> None:
+        for name, text in self._sealed_logs.violations(
+            machine, replica, self._watermarks.get(key, 0), is_excused=key in self.excused
+        ):
+            raise Violation(name, f"{machine.host} {replica.state.topic}-{key[1]}: {text}")
+        self._look_at_compacted_log(machine, replica)
+
     def _look_at_compacted_log(self, machine: BrokerMachine, replica: Any) -> None:
-        """Check that offsets are contiguous. Compaction makes the batches differ between replicas,
-        but not the offsets that they cover."""
+        """Check that offsets are contiguous. Compaction and sealing make the batches differ between
+        replicas, but not the offsets that they cover."""
         scan = LogScan()
         scan.take(machine.disk, replica.log)
         for before, batch in pairwise(scan.batches):

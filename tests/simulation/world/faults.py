@@ -111,6 +111,20 @@ class FaultInjector:
         machine.died = died
         return f"{machine.host} {how} after {machine.dies_in} more operations of its disk"
 
+    def _crash_in_swap(self, fault: Fault) -> str | None:
+        machine = self._world.running_broker(fault.first)
+        if machine is None:
+            return None
+        machine.before_swap.append(partial(self._crash_point, fault))
+        return f"{machine.host} will crash soon after its next rewrite"
+
+    def _kill_worker(self, fault: Fault) -> str | None:
+        machine = self._world.running_broker(fault.first)
+        if machine is None:
+            return None
+        machine.worker_dies_in = fault.second
+        return f"a worker of {machine.host} is killed after {fault.second} operations of its disk"
+
     def _restart_twice(self, fault: Fault) -> str | None:
         """Restart a broker twice, the second time possibly before it has registered. The second
         start must not forget what the first recovery found, even though that was never reported."""
@@ -322,6 +336,11 @@ class FaultInjector:
         self._operator.delete_records(topic, fault)
         return f"records of a partition of {topic.name} are to be deleted"
 
+    def _compact_topic(self, fault: Fault) -> str:
+        topic = self._plan.topics[fault.first % len(self._plan.topics)]
+        self._operator.alter(topic, {"seal.enable": "false", "cleanup.policy": "compact"})
+        return f"{topic.name} is to be compacted"
+
     # The end of the schedule
 
     def heal(self) -> None:
@@ -331,7 +350,8 @@ class FaultInjector:
         world.quorum.faults.lose_entry = world.quorum.faults.lose_outcome = 0.0
         for machine in world.machines:
             machine.disk.faults.clear()
-            machine.dies_in = None
+            machine.dies_in = machine.worker_dies_in = None
+            machine.before_swap.clear()
             machine.disk.capacity_bytes = None
             machine.speed.extra_s = 0.0
             if machine.process is not None and machine.process.paused:

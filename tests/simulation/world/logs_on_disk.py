@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from millstream.record import BatchHeader, iterate_frames, parse_header
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from tests.checker.stored_logs import segments_in_use
 from tests.fakes.memory_files import MemoryFiles
 
 LogKey = tuple[bytes, int]
@@ -59,7 +60,7 @@ class LogScan:
         if log.written_end_offset == self._end_offset:
             return []
         begin = len(self.batches)
-        for name in _in_use(disk.list_directory(log.path)):
+        for name in segments_in_use(disk.list_directory(log.path)):
             if name < self._file:
                 continue
             if name != self._file:
@@ -89,7 +90,7 @@ class StoredRecord(NamedTuple):
 
 def stored_batches(disk: MemoryFiles, log: Any) -> Iterator[bytes]:
     """All batches in the files of a log, in order."""
-    for name in _in_use(disk.list_directory(log.path)):
+    for name in segments_in_use(disk.list_directory(log.path)):
         data = disk.content(f"{log.path}/{name}")
         for frame in _frames(data):
             batch = data[frame.batch_start : frame.end]
@@ -108,17 +109,6 @@ def stored_records(disk: MemoryFiles, log: Any) -> Iterator[StoredRecord]:
             offsets = [header.base_offset + delta for delta in deltas]
             keys, values = columns.keys or repeat(None), columns.values or repeat(None)
             yield from map(StoredRecord, offsets, keys, values)
-
-
-def _in_use(names: list[str]) -> Iterator[str]:
-    """Yield a log's segments, except those that a compacted segment, ``first-end-round.log``, has
-    replaced. Among segments with the same first offset, the latest round wins."""
-    end_offset = 0
-    found = [name.removesuffix(".log").split("-") for name in names if name.endswith(".log")]
-    for parts in sorted(found, key=lambda one: (one[0], -int(one[2]) if len(one) > 1 else 0)):
-        if int(parts[0]) >= end_offset:
-            yield "-".join(parts) + ".log"
-            end_offset = int(parts[1]) if len(parts) > 1 else 0
 
 
 def _frames(data: bytes) -> Iterator[Any]:

@@ -46,6 +46,7 @@ from tests.simulation.world.executor import SimExecutor, Speed
 from tests.simulation.world.kafka.port import KAFKA_PORT, SimKafkaPort
 from tests.simulation.world.loop import CURRENT
 from tests.simulation.world.process import Killed, Process
+from tests.simulation.world.sealing.workers import SimWorkers
 from tests.simulation.world.server import SimServer
 from tests.simulation.world.voter import ModelConsensus
 
@@ -55,12 +56,14 @@ if TYPE_CHECKING:
 CLUSTER_ID = "simulated"
 _PORT = 9092
 _LOG_PATH = "/data/log"
+_SEALED_SUFFIXES = (".outline", ".parquet", ".search")
 _STOP_S = 30.0
 # The scrub must find corruption before the schedule ends.
 _SCRUB_MS = 1_500
 _COMPACTION_MS = 300
 _RETENTION_MS = 1_000
 _SHARDS = 3
+_SEALING = {"seal_ms": 800, "seal_bytes": 64 * 1024, "seal_file_bytes": 256 * 1024}
 
 
 class Machine(ABC):
@@ -84,6 +87,10 @@ class Machine(ABC):
         self.dies_in: int | None = None
         self.dies_dark = False
         self.died: Callable[[], None] = lambda: None
+        # If set, a worker for sealed files dies after this many more of its disk operations.
+        self.worker_dies_in: int | None = None
+        # Faults that each wait until a rewrite is about to replace segments.
+        self.before_swap: list[Callable[[], object]] = []
         # The error with which the program last exited.
         self.gave_up: BaseException | None = None
         self._starts = 0
@@ -187,6 +194,7 @@ class Machine(ABC):
         if not cached:
             newest = {path.rpartition("/")[0]: path for path in found}
             found = [path for path in found if path not in newest.values()]
+        found += sorted(path for path in self.disk.paths() if path.endswith(_SEALED_SUFFIXES))
         found = [path for path in found if self.disk.durable_size(path)]
         if not found:
             return None
@@ -316,6 +324,7 @@ class BrokerMachine(Machine):
             random=process.random,
             metrics=CollectorRegistry(),
             executor=lambda name: SimExecutor(process, name, self.speed),
+            sealed_jobs=partial(SimWorkers, self, process),
             dial=dial,
         )
         server.add_insecure_port(self.address)
@@ -382,7 +391,7 @@ class SimReconnectProbe:
 
 
 # Up to this seed, metadata.version.max holds the cluster at version 1, as during an upgrade. Larger
-# seeds, and schedules with transactions, use the default, so the controller raises the version.
+# seeds, and schedules with transactions or sealing, let the controller raise the version.
 LAST_HELD_BACK_SEED = 100
 
 
@@ -398,7 +407,8 @@ class MetadataMachine(Machine):
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
 
-        held_back = world.seed <= LAST_HELD_BACK_SEED and not world.settings.has_transactions
+        needs_features = world.settings.has_transactions or world.settings.has_sealing
+        held_back = world.seed <= LAST_HELD_BACK_SEED and not needs_features
         version_max = 1 if held_back else 0
 
         def consensus(machine: Any) -> ModelConsensus:
@@ -438,7 +448,9 @@ class Settings:
         topic_configs: dict[str, str],
         lag_ms: int,
         transactions: TransactionConfig | None,
+        sealing: bool,
     ) -> None:
+        self.has_sealing = sealing
         self.has_transactions = transactions is not None
         self.broker = BrokerConfig(
             topic_defaults=topic_configs,
@@ -450,6 +462,8 @@ class Settings:
         )
         if self.has_transactions:
             self.broker = replace(self.broker, retention_interval_ms=_RETENTION_MS)
+        if sealing:
+            self.broker = replace(self.broker, **_SEALING)
         self.cluster = ClusterConfig(topic_configs=topic_configs)
         self.metadata = MetadataConfig(
             voters=voters,

@@ -183,6 +183,11 @@ class Plan:
     epoch_max: int = 32_767
     id_expiration_ms: int | None = None
 
+    @property
+    def sealing(self) -> bool:
+        """True if its topics are sealed."""
+        return any(("seal.enable", "true") in topic.configs for topic in self.topics)
+
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":
         """Return the same plan with other faults."""
         return replace(self, faults=faults)

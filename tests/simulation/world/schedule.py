@@ -95,6 +95,7 @@ def play(plan: Plan) -> Report:
             coordinators=plan.coordinators,
             kafka=plan.kafka,
             transactions=_transaction_config(plan),
+            sealing=plan.sealing,
         )
     ) as world:
         return _Schedule(world, plan).run()
@@ -233,7 +234,9 @@ class _Schedule:
             linger_in_flight_ms=plan.linger_in_flight_ms,
             acknowledged=self._acknowledged,
         )
-        deletes = any(fault.kind == "delete_records" for fault in self._plan.faults)
+        deletes = any(
+            fault.kind in ("delete_records", "compact_topic") for fault in self._plan.faults
+        )
         writer.records_go = deletes or any(t.compacted or t.retained for t in self._plan.topics)
         return writer
 
@@ -266,6 +269,8 @@ class _Schedule:
         self._settle()
         if self._plan.programs:
             self._finish_transactions()
+        if self._plan.sealing:
+            self._until(self._all_sealed, _STABLE_S, "sealing-stuck")
         for reader in self._add_readers():
             reader.start()
         for reader in self._readers:
@@ -275,6 +280,16 @@ class _Schedule:
         )
         ends = {(reader.topic, reader.partition): reader.until or 0 for reader in self._readers}
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
+
+    def _all_sealed(self) -> bool:
+        """True if the replicas have sealed every record, or none if their topic is compacted."""
+        return self._settled() and all(
+            replica.log.sealer.sealed_sizes()[1]
+            == (replica.log.size_bytes if replica.settings.sealing else 0)
+            for machine in self._world.brokers
+            if machine.serves
+            for replica in machine.app.replicas.by_key.values()
+        )
 
     def _finish_transactions(self) -> None:
         """Wait until the processors have caught up, and no transaction is open (invariant 42). The
@@ -458,7 +473,8 @@ class _Schedule:
         for send in self.history.sends:
             if send.outcome is Outcome.OK and send not in excused:
                 self._groups.look_for(send)
-        self._check_compacted_logs(lambda send: self._promises.excuses(keys[send.key], send))
+        if not self._plan.sealing:  # ``SealedLogs`` has compared every record.
+            self._check_compacted_logs(lambda send: self._promises.excuses(keys[send.key], send))
         outdone = {self._name_of(key) for key in self._invariants.excused}
         expectations = Expectations(excused=excused.__contains__, visible=self._is_visible)
         for anomaly in judge(self.history, expectations):

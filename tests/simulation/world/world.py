@@ -39,6 +39,7 @@ class World:
         coordinators: int = 0,
         kafka: bool = False,
         transactions: TransactionConfig | None = None,
+        sealing: bool = False,
     ) -> None:
         self.seed = seed
         # True if brokers and coordinators have a Kafka port.
@@ -57,7 +58,7 @@ class World:
             quorum_faults or QuorumFaults(),
         )
         self.decisions = Decisions()
-        self.settings = Settings(self.voters, topic_configs or {}, lag_ms, transactions)
+        self.settings = Settings(self.voters, topic_configs or {}, lag_ms, transactions, sealing)
         self.brokers = [
             BrokerMachine(self, number, f"b{number}") for number in range(1, brokers + 1)
         ]

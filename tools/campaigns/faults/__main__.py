@@ -91,6 +91,8 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
     void = void_reasons(verdict.acknowledged, verdict.seconds, offered, injected)
     if plan.transactions and not verdict.transactions["processed_records"]:
         void.append("no record was processed in a transaction")
+    if not verdict.sealed_segments:
+        void.append("no segment was sealed")
     verdict.problems += [f"void: {reason}" for reason in void]
     killed = verdict.gaps.pop("killed", Gaps())
     return {
@@ -123,6 +125,7 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "offered_per_second": offered,
         "settled_s": round(verdict.settled_s, 1),
         "replica_bytes_compared": verdict.bytes_compared,
+        "sealed_segments_compared": verdict.sealed_segments,
         "client_errors": dict(verdict.errors.most_common(12)),
         "problems": verdict.problems,
     }

@@ -24,6 +24,7 @@ from tools.campaigns.faults.process_faults import (
     Kill,
     KillAll,
     KillLeader,
+    KillWorkers,
     Pause,
     Rolling,
 )
@@ -47,6 +48,7 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
     "F13": (PowerLoss,),
     "F19": (Membership,),
     "F20": (Clients,),
+    "F21": (KillWorkers,),
 }
 # These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")

@@ -1,5 +1,6 @@
-"""Process faults: kills, shutdowns, pauses and resource limits (F1, F2, F3, F9, F12)."""
+"""Process faults: kills, shutdowns, pauses and resource limits (F1, F2, F3, F9, F12, F21)."""
 
+import contextlib
 import os
 import resource
 import signal
@@ -7,6 +8,7 @@ import time
 from abc import abstractmethod
 from pathlib import Path
 
+from tests.cluster.process_status import children, is_asleep
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.world import FSYNC, LeaderLoss
 
@@ -61,6 +63,30 @@ class Kill(Fault):
         for name in self._names:
             self.world.restart(name)
             self.world.release(name)
+        return True
+
+
+class KillWorkers(Fault):
+    """F21: kill -9 of a broker's worker processes while they seal, merge or read sealed files."""
+
+    def begin(self) -> tuple[str, float]:
+        """Wait for the broker's workers to be busy."""
+        self._name = self.choose("broker")
+        self.hold(self._name)
+        self._until_s = time.monotonic() + self.random.uniform(3, 8)
+        return f"kill -9 of the workers of {self._name}", 0.0
+
+    def heal(self) -> bool:
+        """Kill the workers once one is busy, or the time is up. The broker replaces them."""
+        world = self.world
+        with contextlib.suppress(OSError):  # A process has exited.
+            pids = children(world.pid(self._name)) if world.cluster.is_running(self._name) else []
+            if all(map(is_asleep, pids)) and time.monotonic() < self._until_s and not world.ending:
+                return False
+            for pid in pids:
+                os.kill(pid, signal.SIGKILL)
+                world.counts["workers-killed"] += 1
+        world.release(self._name)
         return True
 
 

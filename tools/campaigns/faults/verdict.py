@@ -12,7 +12,7 @@ from tests.checker.edn import export
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge, lost_places
 from tests.checker.lag import Lag, realtime_lags
-from tests.checker.replicas import compare
+from tests.checker.replicas import ReplicaFiles, compare
 from tests.checker.versions import Anomaly
 from tools.campaigns.faults.world import FSYNC, FSYNC_TOPICS, LEADER_ONLY, LeaderLoss, World
 
@@ -63,6 +63,7 @@ class Verdict:
     lost_places: Counter[str] = field(default_factory=Counter)
     per_second_min: float = 0.0
     bytes_compared: int = 0
+    sealed_segments: int = 0
     errors: Counter[str] = field(default_factory=Counter)
     settled_s: float = 0.0
 
@@ -183,6 +184,10 @@ def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
             end = ends[topic, number] if topic in FSYNC_TOPICS else 0
             compared, problems = compare(folders, world.ids[topic], number, end)
             verdict.bytes_compared += compared
+            for folder in folders.values():
+                verdict.sealed_segments += ReplicaFiles(
+                    folder, world.ids[topic], number
+                ).sealed_count
             for text in problems:
                 verdict.anomalies["replicas-differ"] += 1
                 verdict.shown.append(f"replicas-differ in {topic}/{number}: {text}")

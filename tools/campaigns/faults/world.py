@@ -30,6 +30,8 @@ FSYNC, PAGE_CACHE, LEADER_ONLY = "facts", "notes", "hints"
 # Transactors write to the input topic, and processors transform it into the output topic.
 INPUT, OUTPUT = "orders", "invoices"
 FSYNC_TOPICS = (FSYNC, INPUT, OUTPUT)
+# The replicas of the other topics are compared byte for byte.
+SEALED_TOPICS = (FSYNC, INPUT)
 # The last partition of the page-cache topic is reserved for transactions. In the others, an
 # acknowledged record must be readable at once, which an open transaction would prevent.
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 3, LEADER_ONLY: 2, INPUT: 3, OUTPUT: 2}
@@ -42,7 +44,13 @@ _RETRY_S = 0.5
 _SETTLE_S = 300.0
 _END_S = 60.0
 
-CONFIG = {"log.segment.bytes": str(4 << 20), "leader.imbalance.check.interval.seconds": "20"}
+CONFIG = {
+    "log.segment.bytes": str(4 << 20),
+    "leader.imbalance.check.interval.seconds": "20",
+    # The campaign keeps the processors busy, and must still seal and merge within a minute.
+    "log.seal.ms": "3000",
+    "log.seal.niceness": "0",
+}
 
 
 @dataclass(slots=True)
@@ -178,6 +186,8 @@ class World:
 
     def _create(self, topic: str) -> None:
         configs = {"flush.mode": "page_cache"} if topic.startswith(PAGE_CACHE) else {}
+        if topic in SEALED_TOPICS:
+            configs["seal.enable"] = "true"
         count = _PARTITIONS[topic.split("-")[0]]
         with Admin(bootstrap_servers=self.cluster.bootstrap_servers) as admin:
             with contextlib.suppress(TopicAlreadyExistsError):

@@ -5,8 +5,9 @@ Variables, in addition to those of ``simulated.py``:
 - SEEDS: the number of schedules.
 - REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
 - FAULTS=0: runs the schedules without faults.
-- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, or one scene
-  from ``scenes.py`` or ``transactions/scenes.py`` in ``tests/simulation/world``.
+- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, ``transactions``, ``sealing``, or
+  one scene from ``scenes.py``, ``transactions/scenes.py`` or ``sealing/plans.py`` in
+  ``tests/simulation/world``.
 
 To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
 """
@@ -25,6 +26,7 @@ from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compactio
 from tests.simulation.world.power_plan import draw_power_plan
 from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
+from tests.simulation.world.sealing.plans import SEALING_SCENES, with_sealing
 from tests.simulation.world.transactions.plans import draw_transaction_plan
 from tests.simulation.world.transactions.scenes import TRANSACTION_SCENES
 from tools.campaigns.simulation import simulated
@@ -33,14 +35,16 @@ from tools.figures import integer, print_result
 
 # A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
-_KINDS = ("groups", "kafka", "kafka-groups", "transactions")
-_ALL_SCENES = SCENES | TRANSACTION_SCENES
+_KINDS = ("groups", "kafka", "kafka-groups", "transactions", "sealing")
+_ALL_SCENES = SCENES | TRANSACTION_SCENES | SEALING_SCENES
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
 _WITH_TRANSACTIONS, _WITH_TRANSACTION_SCENE = 14, 0
 # Random faults with compaction, leader moves, power cuts, random faults, and groups.
 _WITH_KAFKA = (7, 13, 15, 16, 19)
+# Of every 40 seeds: leader moves, random faults, power cuts, groups, transactions, and Kafka.
+_WITH_SEALING, _WITH_SEALING_SCENE = (13, 21, 25, 31, 34, 36), 26
 
 
 @dataclass
@@ -96,6 +100,9 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
     if kind == "kafka":
         draw = _draw_without_groups if faults else partial(draw_plan, faults=False)
         return lambda seed: with_kafka(draw(seed))
+    if kind == "sealing":
+        unsealed = _draw_unsealed if faults else partial(draw_plan, faults=False)
+        return lambda seed: with_sealing(unsealed(seed))
     if kind:
         scene = partial(draw_scene, kind, scenes=_ALL_SCENES)
         return scene if faults else lambda seed: scene(seed).with_faults(())
@@ -109,8 +116,16 @@ def _draw(seed: int) -> Plan:
 
     Many schedules repeatedly move leaders or cut the power, because few other schedules reach the
     resulting log and disk states. In every ten schedules, one has groups, one is a scene, and one
-    has transactions. Of the others, some compact logs and some use Kafka clients.
+    has transactions. Of the others, some compact or seal logs, and some use Kafka clients.
     """
+    if seed % 40 == _WITH_SEALING_SCENE:
+        name = list(SEALING_SCENES)[seed // 40 % len(SEALING_SCENES)]
+        return draw_scene(name, seed, SEALING_SCENES)
+    plan = _draw_unsealed(seed)
+    return with_sealing(plan) if seed % 40 in _WITH_SEALING else plan
+
+
+def _draw_unsealed(seed: int) -> Plan:
     if seed % 20 == _WITH_TRANSACTIONS:
         return draw_transaction_plan(seed)
     if seed % 20 == _WITH_TRANSACTION_SCENE:

@@ -7,6 +7,7 @@ from typing import Any
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.storage.model.markers import read_marker
+from millstream_server.storage.sealed.placeholders import is_placeholder
 from tests.simulation.world.logs_on_disk import stored_batches
 from tests.simulation.world.nodes import BrokerMachine
 
@@ -32,6 +33,8 @@ def disagreements(machine: BrokerMachine, replica: Any) -> Iterator[tuple[str, s
                 producer_id == one.producer_id and first <= one.last_offset < marker
                 for producer_id, first, marker in aborted
             )
+            if is_placeholder(one) and not committed:
+                yield "aborted-in-parquet", f"{where}: {one}"
             if one.record_count and listed == committed:
                 text = f"{where}: {one} has {committed=}, but the replica lists {aborted}"
                 yield "aborted-differ", text

@@ -1,0 +1,1 @@
+"""Sealing in the simulated cluster: its workers, schedules and checks."""
