@@ -257,7 +257,9 @@ class BrokerApp:
         compaction_thread = self._thread("log-compaction")
         self._compacting = Compacting(self.replicas, compaction_thread)
         self._sealing = Sealing(self.replicas, compaction_thread)
-        self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
+        self._upkeep = Upkeep(
+            self.replicas, self._reconciler, self._followed, self._metrics, self._upkeep_thread
+        )
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
         publishing = Publishing(

@@ -11,6 +11,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
 
@@ -26,12 +27,14 @@ class Upkeep:
         self,
         replicas: Replicas,
         reconciler: Reconciler,
+        followed: FollowedPartitions,
         metrics: BrokerMetrics,
         thread: Executor,
     ) -> None:
         self._replicas = replicas
         self._context = replicas.context
         self._reconciler = reconciler
+        self._followed = followed
         self._metrics = metrics
         self._thread = thread
         self._retained_ms = replicas.context.clock.monotonic_ms()
@@ -118,6 +121,7 @@ class Upkeep:
                 replica.note_failure(error)
             elif removed or log.is_trimming:
                 replica.deliver([])
+                self._followed.start_may_have_moved(log.key)
                 self._retain(replica)
 
         # A follower that has sealed less than its leader is larger, and would delete too much.

@@ -175,6 +175,12 @@ class FollowedPartition:
             if self._session is not None:
                 self._session.report_soon(self)
 
+    def start_may_have_moved(self) -> None:
+        """Report the log start offset, so that the leader sends no client here for deleted
+        records. A quiet partition has no other occasion for a report."""
+        if self._session is not None:
+            self._session.report_soon(self)
+
     def add_position(
         self, positions: "RepeatedCompositeFieldContainer[pb.FollowerPosition]"
     ) -> None:

@@ -65,6 +65,11 @@ class FollowedPartitions:
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
 
+    def start_may_have_moved(self, key: tuple[bytes, int]) -> None:
+        """Report to the leader, if this broker follows a partition that retention has shortened."""
+        if (known := self._followed.get(key)) is not None:
+            known[0].start_may_have_moved()
+
     def _link(self, leader_id: int) -> LeaderLink:
         link = self._links.get(leader_id)
         if link is None:
