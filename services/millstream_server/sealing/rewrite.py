@@ -15,8 +15,9 @@ from millstream_server.logs.columns.arrow import stored_names
 from millstream_server.logs.columns.schema import Column, merged_columns
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.derived import field_columns, read_index
+from millstream_server.sealing.files.job_files import Target, blaming, reading, writing
+from millstream_server.sealing.files.sources import batches_in, source_batches, source_headers
 from millstream_server.sealing.fill import Filler
-from millstream_server.sealing.job_files import Target, blaming, reading, writing
 from millstream_server.sealing.parquet.layout import STORED
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.row_output import Reusable, RowOutput
@@ -24,7 +25,6 @@ from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.decoding import DecodedBatch, decode_batch
 from millstream_server.sealing.rows.from_batches import rows_from
 from millstream_server.sealing.rows.groups import between, is_full
-from millstream_server.sealing.sources import batches_in, source_batches, source_headers
 from millstream_server.sealing.verify import ExpectedRows
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.timestamp_types import has_append_time

@@ -23,7 +23,7 @@ from millstream_server.logs.index.bitmaps import build_bitmap
 from millstream_server.logs.index.layout import Bitmap
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.sealing.derived import Summaries, footer_metadata, index_file
-from millstream_server.sealing.job_files import Target
+from millstream_server.sealing.files.job_files import Target
 from millstream_server.sealing.parquet.layout import STORED
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.parquet.writer import SealedFileWriter

@@ -1,8 +1,8 @@
 """Runs a job: in a worker process, or in the process of the simulator or of an offline tool."""
 
 from millstream_server.runtime.system.interfaces import Files
+from millstream_server.sealing.files.job_files import JobError
 from millstream_server.sealing.fill import fill, unseal
-from millstream_server.sealing.job_files import JobError
 from millstream_server.sealing.parquet.reader import ReadCache
 from millstream_server.sealing.rewrite import rewrite
 from millstream_server.sealing.verify import verify

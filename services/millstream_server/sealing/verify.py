@@ -8,7 +8,7 @@ import numpy as np
 from millstream.record import BatchHeader
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.derived import field_columns, read_index
-from millstream_server.sealing.job_files import reading
+from millstream_server.sealing.files.job_files import reading
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import numbers_of

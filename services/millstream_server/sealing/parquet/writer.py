@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from msgspec.structs import replace
 
-from millstream_server.sealing.job_files import Target
+from millstream_server.sealing.files.job_files import Target
 from millstream_server.sealing.parquet.layout import STORED, to_stored
 from millstream_server.sealing.parquet.reader import SealedFile
 from millstream_server.sealing.rows import schema

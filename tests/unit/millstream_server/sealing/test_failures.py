@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 from msgspec.structs import astuple
 
-from millstream_server.sealing import job_files
+from millstream_server.sealing.files import job_files
 from millstream_server.sealing.parquet import writer
 from millstream_server.sealing.parquet.layout import to_stored
 from millstream_server.sealing.parquet.reader import ReadCache

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from millstream.record import BatchHeader
 from millstream_server.runtime.system.interfaces import File, Files
-from millstream_server.sealing.job_files import reading
+from millstream_server.sealing.files.job_files import reading
 from millstream_server.storage.sealed.jobs import PlainSource, Source
 from millstream_server.storage.segment.scan import CorruptSegmentError, read_batches, walk_headers
 
