@@ -280,7 +280,7 @@ class Reader:
     ) -> Run:
         """Return stored batches of one timestamp type, starting with the batch that contains
         ``offset``. A batch that extends beyond ``stop_offset`` is returned alone. If ``verified``
-        is true, the checksums are verified. With read_committed, placeholders replace the aborted
+        is true, the checksums are verified. With read_committed, fillers replace the aborted
         batches. Any thread."""
         run = self._read_stored(replica, isolation, offset, bytes_max, stop_offset, verified)
         if not run.aborted:

@@ -22,7 +22,7 @@ from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, HEADER_BYTES
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.interfaces import File
-from millstream_server.storage.batches.compacted_batches import BatchCompactor
+from millstream_server.storage.batches.compacted_batches import BatchCompactor, latest_batches
 from millstream_server.storage.batches.payloads import keys_of, uncompressed
 from millstream_server.storage.batches.settled_batches import as_ordinary, emptied
 from millstream_server.storage.checkpoints.compaction_checkpoint import CompactionCheckpoint
@@ -247,8 +247,7 @@ class Compaction:
         """Return the base offsets of the latest batches and the last marker of each producer that
         has not expired. A new replica needs them to detect duplicates."""
         self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms)
-        batches = {batch.base_offset for _, state in self._producers for batch in state.batches}
-        return batches | {state.marker.offset for _, state in self._producers if state.marker}
+        return latest_batches(state for _, state in self._producers)
 
     # -- second pass -----------------------------------------------------------------------------
     def _groups(self) -> Iterator[tuple[Segment, ...]]:

@@ -7,6 +7,8 @@ from msgspec import Struct, field
 _MIB = 1024 * 1024
 # A batch must fit into one gRPC message of 16 MiB, or followers and consumers could not receive it.
 BATCH_BYTES_MAX = 16 * _MIB - 64 * 1024
+# The codec number of the placeholders in a sealed segment. No other batch may have it.
+PLACEHOLDER_CODEC = 7
 
 
 class FlushMode(Enum):

@@ -13,10 +13,10 @@ their leader epochs must never decrease. A new epoch must be durable before its 
 from msgspec import Struct
 
 from millstream.record import CorruptBatchError, parse_header, verify_batch
-from millstream.record.batch import read_frame
+from millstream.record.batch import CODEC_MASK, read_frame
 from millstream_server.storage.model.appends import IncomingBatch
+from millstream_server.storage.model.config import PLACEHOLDER_CODEC
 from millstream_server.storage.model.errors import MalformedAppendError
-from millstream_server.storage.sealed.placeholders import is_placeholder
 
 
 class EpochRun(Struct):
@@ -49,7 +49,7 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
                 raise MalformedAppendError(
                     f"the leader sent epoch {header.leader_epoch} after epoch {epoch}"
                 )
-            if is_placeholder(header):
+            if header.attributes & CODEC_MASK == PLACEHOLDER_CODEC:
                 raise MalformedAppendError("the leader sent a placeholder instead of its records")
             if not runs or header.leader_epoch != epoch:
                 epoch = header.leader_epoch

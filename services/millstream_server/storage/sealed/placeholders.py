@@ -10,8 +10,7 @@ from msgspec import DecodeError, Struct, msgpack
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL, CODEC_MASK
 from millstream_server.storage.batches.compacted_batches import stored_batch
-
-PLACEHOLDER_CODEC = 7
+from millstream_server.storage.model.config import PLACEHOLDER_CODEC
 
 
 class Placeholder(Struct, frozen=True, array_like=True, gc=False):
