@@ -20,6 +20,7 @@ from millstream_server.broker.maintenance.sealing.rules import (
     Failures,
     RewriteQueue,
     Tail,
+    free_bytes_min,
 )
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
@@ -177,15 +178,18 @@ class Sealing:
 
     def _policy(self, watched: _Watched) -> SealPolicy:
         """Leave out the rewrites that cannot run now, so that they do not hide the others."""
-        config = self._context.config
+        config, disk = self._context.config, self._context.disk
         now_ms = self._context.clock.monotonic_ms()
-        has_space = not self._context.disk.refuses
+        spare_bytes = disk.free_bytes - free_bytes_min(RewriteKind.MERGE, disk.reserve_bytes)
+        has_space = spare_bytes >= 2 * disk.reserve_bytes
+        # A larger file could not be trimmed on a full disk. A disk of unknown size has no reserve.
+        merged_bytes_max = disk.reserve_bytes or config.disk_reserve_bytes
         merges = has_space and not watched.failures.delays(RewriteKind.MERGE, now_ms)
         return SealPolicy(
             seals=watched.replica.settings.sealing,
             small_bytes=config.seal_bytes,
             file_bytes=config.seal_file_bytes if has_space else config.seal_bytes,
-            disk_bytes=self._context.disk.reserve_bytes if merges else 0,
+            disk_bytes=merged_bytes_max if merges else 0,
             quiet_ms=config.seal_ms // QUIET_MS_PARTS,
             parser_version=PARSER_VERSION,
         )
