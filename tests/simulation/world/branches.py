@@ -14,14 +14,14 @@ from tests.simulation.world.world import World
 
 # The branches of sealing, by the name of the world's counter.
 _SEALING = {
-    "seals": "45: segments sealed",
-    "seals_with_aborts": "45: aborted transaction sealed",
-    "merges": "45: sealed segments merged",
-    "sealed_trims": "45: sealed segment trimmed",
-    "unseals": "45: segment unsealed",
-    "fills": "45: batches rebuilt",
-    "sealed_catch_ups": "45: follower caught up from sealed segments",
-    "workers_killed": "45: worker killed",
+    "seals": "16: segments sealed",
+    "seals_with_aborts": "16: aborted transaction sealed",
+    "merges": "16: sealed segments merged",
+    "sealed_trims": "16: sealed segment trimmed",
+    "unseals": "16: segment unsealed",
+    "fills": "16: batches rebuilt",
+    "sealed_catch_ups": "16: follower caught up from sealed segments",
+    "workers_killed": "16: worker killed",
 }
 #: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.record import parse_header
 from millstream.record.batch import iterate_frames
@@ -317,3 +318,11 @@ async def test_outside_of_the_in_sync_set_it_begins_anew_when_the_partition_epoc
         begun = await leader.begin()
         assert (begun.end_offset, begun.begin.partition_epoch) == (1, epoch())
         metadata.change_partition("logs", 0, min_isr=1 + epoch() % 2)
+
+
+async def test_a_quiet_follower_reports_that_retention_has_deleted_records(
+    leader: ScriptedLeader, follower: BrokerNode, metadata: FakeMetadata
+) -> None:
+    await copied(leader)
+    metadata.put_topic(replace(metadata.image.topic("logs"), configs={"retention.ms": "1"}))
+    await leader.position(lambda position: position.log_start_offset == 4)
