@@ -22,6 +22,7 @@ CLUSTER_PAGES = ("monitoring", "troubleshooting", "changing-a-cluster", "backups
 ELSEWHERE = {
     "growing": "test_growth.py",
     "kubernetes": "tests/unit/chart and test_kubernetes.py",
+    "log-storage": "test_sealing.py",
     "migrating": "make campaign NAME=migration",
     "networking": "test_listeners.py",
     "Starting three nodes": "test_deployment_examples.py",
