@@ -15,7 +15,7 @@ shape: combined
 #   storage.className               the default storage class
 #   resources                       250m CPU, and the following memory
 #     requests.memory               1Gi            512Mi      1Gi      512Mi
-#     limits.memory                 3Gi            1Gi        2Gi      1Gi
+#     limits.memory                 4Gi            1Gi        3Gi      1Gi
 #   terminationGracePeriodSeconds   120            90         120      90
 #
 # `storage.size` is a whole number with a unit: write 1536Gi instead of 1.5Ti.

@@ -153,7 +153,7 @@ spec:
               cpu: 250m
               memory: 1Gi
             limits:
-              memory: 2Gi
+              memory: 3Gi
   volumeClaimTemplates:
     # The API server adds apiVersion, kind and volumeMode, so GitOps tools would report their absence as a difference.
     - apiVersion: v1

@@ -54,7 +54,7 @@ def templates(values):
         ("node.storage.size=1.5Ti", "such as 1536Gi"),
         ("node.storage.size=500", "a whole number with the unit"),
         ("node.resources.limits.memory=4GB", "Write a Kubernetes quantity"),
-        ("node.resources.requests.memory=3.5Gi", "request of 3.5Gi is above the limit of 3Gi"),
+        ("node.resources.requests.memory=4.5Gi", "request of 4.5Gi is above the limit of 4Gi"),
         ("node.resources.limits.cpu=0.2", "request of 250m is above the limit of 0.2"),
         ("image.repository=host:5000/millstream:0.3.0", "image.repository=host:5000/millstream,"),
         ("image.repository=millstream@sha256:00", "image.repository=millstream,"),
@@ -137,7 +137,7 @@ def test_the_image_repository_may_have_the_port_of_a_registry():
     ("given", "requests", "limits"),
     [
         ("limits.memory=8Gi", {"cpu": "250m", "memory": "1Gi"}, {"memory": "8Gi"}),
-        ("requests.cpu=2", {"cpu": 2, "memory": "1Gi"}, {"memory": "3Gi"}),
+        ("requests.cpu=2", {"cpu": 2, "memory": "1Gi"}, {"memory": "4Gi"}),
         ("limits.memory=", {"cpu": "250m", "memory": "1Gi"}, {}),
     ],
 )

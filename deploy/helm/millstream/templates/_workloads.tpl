@@ -8,9 +8,9 @@ The StatefulSets of the shape, as a JSON list. Each has the user's values over i
 {{- define "millstream.workloads" -}}
 {{- $all := list "broker" "metadata" "coordinator" -}}
 {{- $defaults := dict
-  "node" (dict "roles" $all "idPrefix" "10" "nodePort" 2 "replicas" (eq .Values.shape "single" | ternary 1 3) "size" "64Gi" "memory" (list "1Gi" "3Gi") "grace" 120)
+  "node" (dict "roles" $all "idPrefix" "10" "nodePort" 2 "replicas" (eq .Values.shape "single" | ternary 1 3) "size" "64Gi" "memory" (list "1Gi" "4Gi") "grace" 120)
   "metadata" (dict "roles" (list "metadata") "idPrefix" "10" "replicas" 3 "size" "8Gi" "memory" (list "512Mi" "1Gi") "grace" 90)
-  "broker" (dict "roles" (list "broker") "idPrefix" "20" "nodePort" 2 "replicas" 3 "size" "64Gi" "memory" (list "1Gi" "2Gi") "grace" 120)
+  "broker" (dict "roles" (list "broker") "idPrefix" "20" "nodePort" 2 "replicas" 3 "size" "64Gi" "memory" (list "1Gi" "3Gi") "grace" 120)
   "coordinator" (dict "roles" (list "coordinator") "idPrefix" "30" "nodePort" 100 "replicas" 2 "memory" (list "512Mi" "1Gi") "grace" 90)
 -}}
 {{- $workloads := list -}}
