@@ -21,6 +21,8 @@ from millstream_server.storage.model.config import LogConfig
 _MIB = 1024 * 1024
 _GROWTH_MIN = 3
 _SOURCES_MIN = 4
+# Every file costs a search some time. This many small ones are merged before more are sealed.
+_SOURCES_URGENT = 16
 # Appends wait while the files of the replaced segments are renamed.
 _SOURCES_MAX = 64
 
@@ -92,11 +94,7 @@ def _due(
         yield from (Choice(RewriteKind.UNSEAL, [segment]) for segment in sealed)
         return
     groups = list(_groups(segments, config, policy))
-    # Complete groups come first, or a log that always has a backlog would never be merged.
-    for group, following in pairwise(groups):
-        is_complete = following[0].is_sealed or not policy.seals
-        if group[0].is_sealed and len(group) > 1 and is_complete:
-            yield Choice(RewriteKind.MERGE, group)
+    yield from (Choice(RewriteKind.MERGE, sources) for sources in _urgent_merges(groups, policy))
     if policy.seals:
         yield from (Choice(RewriteKind.SEAL, group) for group in groups if not group[0].is_sealed)
     if groups and groups[-1][0].is_sealed:
@@ -142,6 +140,20 @@ def _groups(
         yield group
 
 
+def _urgent_merges(
+    groups: Sequence[Sequence[SettledSegment]], policy: SealPolicy
+) -> Iterator[Sequence[SettledSegment]]:
+    """Yield the merges that precede sealing. Without them, a log that always has a backlog would
+    never be merged."""
+    for group, following in pairwise(groups):
+        if not group[0].is_sealed or len(group) == 1:
+            continue
+        if following[0].is_sealed or not policy.seals:  # No more segments can join the group.
+            yield group
+        else:
+            yield from _small_parts(group, policy, _SOURCES_URGENT)
+
+
 def _early_merges(
     group: Sequence[SettledSegment], config: LogConfig, policy: SealPolicy, now_ms: int
 ) -> Iterator[Sequence[SettledSegment]]:
@@ -150,9 +162,16 @@ def _early_merges(
         yield group
     if now_ms - group[-1].last_append_ms >= policy.quiet_ms:
         yield from _balanced_parts(group)
+    yield from _small_parts(group, policy, _SOURCES_MIN)
+
+
+def _small_parts(
+    group: Sequence[SettledSegment], policy: SealPolicy, count_min: int
+) -> Iterator[Sequence[SettledSegment]]:
+    """Yield the balanced parts of each run of at least ``count_min`` small segments."""
     for is_small, run in groupby(group, lambda part: 2 * part.record_bytes < policy.small_bytes):
-        if is_small:
-            yield from _balanced_parts(list(run))
+        if is_small and len(small := list(run)) >= count_min:
+            yield from _balanced_parts(small)
 
 
 def _balanced_parts(run: Sequence[SettledSegment]) -> Iterator[Sequence[SettledSegment]]:

@@ -78,12 +78,13 @@ def test_a_backlog_is_sealed_into_large_files_without_merges() -> None:
     assert log.settle() == [RewriteKind.SEAL] * 4
 
 
-def test_a_log_that_always_has_a_backlog_is_merged_too() -> None:
+@pytest.mark.parametrize(("size", "files_max"), [(8 * MIB, 44), (3000, 18)])
+def test_a_log_that_always_has_a_backlog_is_merged_too(size: int, files_max: int) -> None:
     log = PlannedLog()
     for _ in range(300):
-        log.append(8 * MIB, 1000)
+        log.append(size, 1000)
         log.rewrite()
-    assert log.files_max <= 32 + 12
+    assert log.files_max <= files_max
 
 
 @pytest.mark.parametrize("size_max", [400, 100_000])
