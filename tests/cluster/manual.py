@@ -123,6 +123,9 @@ class Terminal:
         command = example.code.strip().removesuffix("&")
         if command.startswith("millstream up"):
             command = f"{self._with_syslog_port(command)} --port {self._port}"
+        elif command.startswith("millstream serve") and not self._launcher:
+            # Another test's node may have the default admin port.
+            command = command.replace("serve", "serve --admin-listen 127.0.0.1:0", 1)
         output = self._folder / f"background-{len(self._background)}"
         with output.open("w") as file:
             process = subprocess.Popen(

@@ -99,7 +99,7 @@ def test_the_settings_files_of_tls_init_connect_a_client_to_a_node(terminal: Ter
     for command in (
         "millstream tls init --node 1=localhost:9092 --client alice",
         "millstream format --config tls/node-1.properties",
-        "millstream serve --admin-listen 127.0.0.1:0 --config tls/node-1.properties &\n",
+        "millstream serve --config tls/node-1.properties &\n",
         "millstream topic create greetings --config tls/client-alice.properties",
         "echo hello | millstream produce greetings --config tls/client-alice.properties",
     ):
