@@ -6,6 +6,7 @@ Ids, times and messages get none, because a column would store them a second tim
 import re
 from collections import Counter
 from collections.abc import Collection
+from itertools import filterfalse
 
 import numpy as np
 
@@ -59,7 +60,7 @@ def _sample(lines: Lines, size: int) -> Lines:
 
 def _frequent_names(lines: Lines) -> list[str]:
     counts: Counter[str] = Counter()
-    for line in map(lines.line, range(len(lines.values))):
+    for line in map(lines.line, filterfalse(lines.is_huge, range(len(lines.values)))):
         names = line.names()
         for layer in line.layers:
             names.discard(layer.inner_key)

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
-from millstream_server.logs.columns.shapes.objects import Objects
 from millstream_server.logs.columns.shapes.plain_json import plain_objects
 from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
@@ -22,8 +21,10 @@ from millstream_server.logs.line.formats.json_object import Number
 
 Headers = Sequence[tuple[str, bytes | None]]
 
+# A longer value is rarely a log line, and may take seconds to parse. Its cells may be irregular.
+_HUGE_BYTES = 256 * 1024
 # Larger blocks are slower, because their decoded objects do not fit into the processor's cache.
-_BLOCK_LINES = 3072
+_BLOCK_LINES = 1536
 _SCALARS = {str, int, Number}
 
 
@@ -32,6 +33,10 @@ class Lines(NamedTuple):
 
     values: Sequence[bytes | None]
     headers: Sequence[Headers] | None
+
+    def is_huge(self, row: int) -> bool:
+        """True if parsing a line is left to the searches that need it."""
+        return len(self.values[row] or b"") > _HUGE_BYTES
 
     def line(self, row: int) -> Line:
         """Return one line, without its topic and key."""
@@ -45,21 +50,19 @@ def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = Fals
     wanted = [field for field in map(Field, dict.fromkeys(fields)) if field.is_only_found_by_name]
     header_codes, header_lists = _distinct_headers(lines)
     builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
-    for start in range(0, row_count, _BLOCK_LINES) if wanted else ():
-        values = [value or b"" for value in lines.values[start : start + _BLOCK_LINES]]
-        objects, doubtful = plain_objects(wanted, values)
-        rows: Sequence[int] = range(start, start + len(values))
-        if doubtful:
-            rows = [row for row in rows if row - start not in doubtful]
-            objects = Objects([objects.objects[row - start] for row in rows])
-        shapes = [Shape(None, rows, [objects])] if rows else []
+    block_count = max(1, row_count // _BLOCK_LINES) if wanted else 0
+    for block in range(block_count):
+        start, end = row_count * block // block_count, row_count * (block + 1) // block_count
+        values = [value or b"" for value in lines.values[start:end]]
+        objects, plain = plain_objects(wanted, values)
+        shapes = [Shape(None, start + plain, [objects])] if len(plain) else []
         parsed = _ParsedLines(lines)
         if not only_plain_json:
-            shapes += shapes_of({start + at: parsed[start + at] for at in sorted(doubtful)})
+            others = np.delete(np.arange(start, end), plain).tolist()
+            shapes += shapes_of({row: parsed[row] for row in others if not lines.is_huge(row)})
         for shape in shapes:
-            indexes = np.array(shape.rows) if doubtful else np.arange(start, start + len(values))
             for builder in builders:
-                builder.add(shape, indexes, parsed.__getitem__)
+                builder.add(shape, parsed.__getitem__)
     return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
 
 
@@ -111,9 +114,9 @@ class _ColumnBuilder:
     def cells(self) -> Cells:
         return Cells(self._codes, list(self._distinct))
 
-    def add(self, shape: Shape, rows: Integers, line_at: Callable[[int], Line]) -> None:
+    def add(self, shape: Shape, line_at: Callable[[int], Line]) -> None:
         """Fill the rows of a shape."""
-        inputs = shape.inputs(self.field)
+        rows, inputs = shape.rows, shape.inputs(self.field)
         origins, columns = [origin for origin, _ in inputs], [values for _, values in inputs]
         if len(self._headers) > 1:
             columns.append(list(map(self._headers.__getitem__, self._header_codes[rows].tolist())))
@@ -127,14 +130,14 @@ class _ColumnBuilder:
             new_keys = list(map(keys.__getitem__, unknown))
             examples = dict(zip(new_keys, unknown, strict=True))
             if ... in results.verbatim:  # Most new values are numbers, which need few checks.
-                for key in [key for key in examples if type(key) is int and abs(key) < 1 << 64]:
-                    known[key] = distinct.setdefault(str(key), len(distinct))
-                    del examples[key]
+                for number in [key for key in examples if type(key) is int and abs(key) < 1 << 64]:
+                    known[number] = distinct.setdefault(str(number), len(distinct))
+                    del examples[number]
             for key, index in examples.items():
                 text, pattern = self._only_value(key, len(columns))
                 cell: Cell = text
                 if text is None or pattern not in results.verbatim:
-                    cell = cell_of(self.field, line_at(shape.rows[index]))
+                    cell = cell_of(self.field, line_at(int(rows[index])))
                     if text is not None and cell == text:
                         results.verbatim.add(pattern)
                 known[key] = distinct.setdefault(cell, len(distinct))

@@ -48,7 +48,7 @@ def summarize_values(table: FieldTable) -> bytes:
     """Return the distinct cells of each field that has few."""
     fields = {}
     for field, (codes, distinct) in sorted(table.columns.items()):
-        used = np.flatnonzero(np.bincount(codes))
+        used = np.flatnonzero(np.bincount(codes)).tolist()
         if 0 < len(used) <= _VALUES_MAX:
             data = _encode(sorted({distinct[code] for code in used}, key=_encode))
             if len(data) <= _FIELD_BYTES_MAX:

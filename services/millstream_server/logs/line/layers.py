@@ -5,6 +5,7 @@ access line in its member ``log``.
 """
 
 import re
+from collections.abc import Collection
 from functools import cache, lru_cache
 from typing import Any
 
@@ -40,7 +41,8 @@ KEYED_ROWS = [
     (row.keys[0], set(row.keys), row) for row in JSON_FORMATS if row.is_wrapper or row.lifted
 ]
 _FORMAT_START = re.compile(TEXT_FORMAT_START, re.ASCII).match
-_FORMAT_PART = re.compile(TEXT_FORMAT_PART, re.ASCII).search
+# This also finds logfmt, JSON, and the invisible characters that could hide a format.
+_FORMAT_PART = re.compile(rf"{TEXT_FORMAT_PART}|=|\{{|#033|\x1b|\ufeff", re.ASCII).search
 _CODES = {row.name: row.codes for row in TEXT_FORMATS if row.codes}
 
 
@@ -67,9 +69,15 @@ def unwrap(text: str) -> Layer | None:
 
 def recognize(text: str) -> Layer | None:
     """Return the outermost layer of a text, or None if it has no known format."""
-    if not ("=" in text or "{" in text or _FORMAT_PART(text) or _FORMAT_START(text)):
+    if not (_FORMAT_PART(text) or _FORMAT_START(text)):
         return None
     return _json_layer(text) or _logfmt_layer(text) or _text_layer(text, only_wrappers=False)
+
+
+def texts_with_layers(messages: Collection[str]) -> list[str]:
+    """Return the messages whose visible text has a known format."""
+    possible = {*filter(_FORMAT_PART, messages), *filter(_FORMAT_START, messages)}
+    return [text for text in possible if recognize(visible_text(text))]
 
 
 def layers_from(outermost: Layer | None) -> list[Layer]:

@@ -1,9 +1,12 @@
 """Reads the same members from many objects, without running Python code for each object."""
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import repeat
+from operator import attrgetter
 from typing import Any
+
+import msgspec
 
 from millstream_server.logs.line.fields import NESTED, Fields
 from millstream_server.logs.line.formats.json_object import Number
@@ -13,15 +16,23 @@ from millstream_server.logs.line.layers import MESSAGE
 #: parser cannot tell the members apart. Only texts and numbers stand for themselves.
 Place = tuple[tuple[str, ...], Sequence[Hashable]]
 
-_MISSING, _OBJECT, _EMPTY_ARRAY = object(), object(), object()
-_UNCHANGED = {str, int, Number, type(None), type(_MISSING)}
+MISSING = msgspec.UNSET
+_OBJECT, _EMPTY_ARRAY = object(), object()
+_UNCHANGED = {str, int, Number, type(None), type(MISSING)}
 _NO_FIELDS: Fields = {}
 
 
 class Objects:
     """One object from each of some lines."""
 
-    def __init__(self, objects: Sequence[Fields], path: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self,
+        objects: Sequence[Any],
+        attributes: Mapping[str, str] | None = None,
+        path: tuple[str, ...] = (),
+    ) -> None:
+        """The objects are dicts, or else structs with one of the ``attributes`` for each key."""
+        self._attributes = attributes
         self.objects = objects
         self._path = path
         self._members: dict[str, tuple[list[Any], set[type]]] = {}
@@ -29,8 +40,25 @@ class Objects:
 
     @cached_property
     def keys(self) -> set[str]:
-        """The keys that any of the objects has."""
-        return set().union(*self.objects)
+        """The keys that the objects may have."""
+        return set(self._attributes) if self._attributes else set().union(*self.objects)
+
+    def without(self, indexes: set[int]) -> "Objects":
+        """Return the objects at the other indexes."""
+        if not indexes:
+            return self
+        kept = list(self.objects)
+        for index in sorted(indexes, reverse=True):
+            del kept[index]
+        return Objects(kept, self._attributes, self._path)
+
+    def values(self, key: str) -> list[Any]:
+        """Return one member of each object, or ``MISSING``."""
+        if key not in self.keys:
+            return [MISSING] * len(self.objects)
+        if self._attributes:
+            return list(map(attrgetter(self._attributes[key]), self.objects))
+        return list(map(dict.get, self.objects, repeat(key), repeat(MISSING)))
 
     def places(self, names: Sequence[str]) -> Iterator[Place]:
         """Yield every place at which ``Field.locate_in`` may find one of these names."""
@@ -57,16 +85,16 @@ class Objects:
         values, types = self._member(key)
         path = (*self._path, key)
         if any(issubclass(each, list) for each in types):
-            yield path, [_input(value) if isinstance(value, list) else _MISSING for value in values]
+            yield path, [_input(value) if isinstance(value, list) else MISSING for value in values]
         if dict in types:
             if key not in self._inner:
                 inner = [value if type(value) is dict else _NO_FIELDS for value in values]
-                self._inner[key] = Objects(inner, path)
+                self._inner[key] = Objects(inner, path=path)
             yield from self._inner[key]._places(names)
 
     def _member(self, key: str) -> tuple[list[Any], set[type]]:
         if key not in self._members:
-            values = list(map(dict.get, self.objects, repeat(key), repeat(_MISSING)))
+            values = self.values(key)
             self._members[key] = values, set(map(type, values))
         return self._members[key]
 

@@ -3,10 +3,12 @@ the parser's result for a field can depend."""
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from itertools import repeat
 from typing import NamedTuple
 
-from millstream_server.logs.columns.shapes.objects import Objects
+import numpy as np
+from numpy.typing import NDArray
+
+from millstream_server.logs.columns.shapes.objects import MISSING, Objects
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
 
@@ -15,7 +17,7 @@ class Shape(NamedTuple):
     """Lines with the same formats."""
 
     formats: Hashable
-    rows: Sequence[int]
+    rows: NDArray[np.intp]
     #: The fields of each layer, and then the pairs and readings of the text.
     parts: Sequence[Objects]
     #: ``Line.free_text`` of each line, unless none of them can name a field.
@@ -31,8 +33,8 @@ class Shape(NamedTuple):
             inputs += [((index, path), values) for path, values in part.places(names)]
             for key in DEFAULT_LEVEL_KEYS if is_level else ():
                 if key in part.keys:
-                    values = map(dict.get, part.objects, repeat(key))
-                    inputs.append(((index, key), list(map(bool, values))))
+                    is_set = [value is not MISSING and bool(value) for value in part.values(key)]
+                    inputs.append(((index, key), is_set))
         if inputs and self.texts:
             inputs.append(("text", list(map(field.may_be_named_in, self.texts))))
         return inputs
@@ -54,4 +56,4 @@ def shapes_of(lines: Mapping[int, Line]) -> Iterator[Shape]:
         if may_name_fields := formats[0]:
             parts += map(Objects, zip(*map(Line.pairs, group), strict=True))
         texts = [line.free_text for line in group] if may_name_fields else []
-        yield Shape(formats, rows, parts, texts)
+        yield Shape(formats, np.array(rows), parts, texts)

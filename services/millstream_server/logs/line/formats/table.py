@@ -753,7 +753,7 @@ FORMATS: tuple[Format, ...] = (
 
 #: Every line of a text format matches the first pattern at its start, or contains the second. Most
 #: messages do neither. Each alternative of the second begins with a literal, which is much faster.
-TEXT_FORMAT_START = _UPPER
+TEXT_FORMAT_START = rf"(?=[A-Z]{{3}}){_UPPER}"
 TEXT_FORMAT_PART = (
     r':|\[|<|\||"|\^|xception|ked at |\.\d\d\.\d|-(?<=\d{6}-)\d|T(?<=\d{6}T)\d| \d(?<=\d{6} \d)'
 )

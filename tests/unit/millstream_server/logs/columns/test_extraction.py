@@ -12,6 +12,7 @@ from millstream_server.logs.columns import extraction
 from millstream_server.logs.columns.cells import IRREGULAR, Readings, as_readings, cell_of
 from millstream_server.logs.columns.extraction import Lines, extract
 from millstream_server.logs.columns.nanos import nanos_column
+from millstream_server.logs.columns.shapes import decoding
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.fine_time import nanos_of
 from millstream_server.logs.line.formats.table import FORMATS
@@ -49,6 +50,8 @@ def test_cells_of_odd_lines_equal_the_results_of_the_parser(seed, monkeypatch):
     random = Random(seed)
     for _ in range(30):
         monkeypatch.setattr(extraction, "_BLOCK_LINES", random.choice((3, 25, 999)))
+        monkeypatch.setattr(decoding, "_SAMPLE_LINES", random.choice((1, 99)))
+        monkeypatch.setattr(decoding, "_LINES_PER_MISFIT_MIN", random.choice((1, 99)))
         fields = random.choice((FIELDS, ["level"], random.sample(FIELDS, 3)))
         check_extraction(fields, odd_lines(random, 60))
 
@@ -91,6 +94,17 @@ def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
     value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
     for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
         check_extraction(["level"], Lines([value[:at] + byte + value[at + 1 :]], None))
+
+
+@pytest.mark.parametrize("rare", ['{"extra":{"n":2}}', '{"\\"":1,"n":2}', '{"":1,"n":2}', "n=2"])
+@pytest.mark.parametrize("row", [0, 1, 299])
+def test_a_rare_kind_of_line_has_its_cells_among_uniform_lines(rare, row):
+    texts = [rare if index == row else '{"n":1}' for index in range(300)]
+    assert cells_of("n", *texts) == ["2" if text == rare else "1" for text in texts]
+
+
+def test_a_huge_text_is_left_to_the_scan():
+    assert cells_of("n", "n=1", "n=1 " * 100_000) == ["1", IRREGULAR]
 
 
 def test_deep_lines_have_cells_unless_a_scan_must_report_them():

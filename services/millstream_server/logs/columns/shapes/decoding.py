@@ -1,0 +1,106 @@
+"""Decodes many JSON objects, with the same results as ``parse_object``."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from itertools import chain
+from typing import Any
+
+import msgspec
+import numpy as np
+
+from millstream_server.logs.columns.shapes.objects import Objects
+from millstream_server.logs.line.fields import Fields
+from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
+
+_SAMPLE_LINES = 64
+_STRUCT_KEYS_MAX = 64
+# If more than one in this many lines has other keys than the sample, dicts are faster after all.
+_LINES_PER_MISFIT_MIN = 32
+_decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
+
+
+def decode_objects(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
+    """Return an object for each line, and the indexes of the objects that may be wrong."""
+    objects, failed = _as_structs(values) or _as_dicts(values)
+    if failed:
+        values = list(values)
+        for index in failed:
+            values[index] = b""
+    return objects, failed.union(_inexact(values, objects.objects))
+
+
+def _as_dicts(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
+    dicts = list(map(_dict_in, values))
+    return Objects(dicts), {index for index, members in enumerate(dicts) if not members}
+
+
+def _dict_in(value: bytes) -> Fields:
+    try:
+        return _decode_dict(value) if value[:1] == b"{" else {}
+    except (ValueError, RecursionError):
+        return {}
+
+
+def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
+    """Decode lines into structs with the keys of a sample, which takes half as long as dicts.
+    Returns None if too many lines do not fit."""
+    sample = map(_dict_in, values[:: len(values) // _SAMPLE_LINES | 1])
+    keys = tuple(dict.fromkeys(chain.from_iterable(sample)))
+    if not 0 < len(keys) <= _STRUCT_KEYS_MAX:
+        return None
+    try:
+        decode, attributes = _struct_decoder(keys)
+    except ValueError:  # msgspec rejects names that need escapes.
+        return None
+    structs: list[Any] = []
+    failed, remaining = set[int](), map(decode, values)
+    while len(structs) < len(values):
+        try:
+            structs += remaining
+        except (ValueError, RecursionError):
+            failed.add(len(structs))
+            structs.append(decode(b"{}"))
+            if len(failed) * _LINES_PER_MISFIT_MIN > len(values):
+                return None
+    return Objects(structs, attributes), failed
+
+
+@lru_cache(maxsize=16)
+def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict[str, str]]:
+    attributes = {key: f"member{index}" for index, key in enumerate(keys)}
+    members = [
+        (attribute, Any, msgspec.field(default=msgspec.UNSET, name=key))
+        for key, attribute in attributes.items()
+    ]
+    struct = msgspec.defstruct("Members", members, forbid_unknown_fields=True, gc=False)
+    return msgspec.json.Decoder(struct, float_hook=Number).decode, attributes
+
+
+def _inexact(values: Sequence[bytes], objects: Sequence[Any]) -> Iterator[int]:
+    """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
+    as a missing colon."""
+    data = b"".join(values)
+    has_disguises = _has_disguises(data)
+    try:
+        if has_disguises or _colons(encode_colons(objects)) != _colons(data):
+            for index, value in enumerate(values):
+                lacks_colon = encode_colons(objects[index]).count(b":") != value.count(b":")
+                if lacks_colon or (has_disguises and _has_disguises(value)):
+                    yield index
+    except RecursionError:
+        yield from range(len(values))
+
+
+def _has_disguises(data: bytes) -> bool:
+    if _contains(data, b"#033"):
+        return True
+    return _contains(data, b"\\u00") and COLON_OR_ESCAPE.search(data.decode("latin-1")) is not None
+
+
+def _colons(data: bytes) -> int:
+    return int(np.count_nonzero(np.frombuffer(data, np.uint8) == ord(":")))
+
+
+def _contains(data: bytes, part: bytes) -> bool:
+    """Like ``part in data``, but faster if the first byte is absent."""
+    return (start := data.find(part[:1])) >= 0 and data.find(part, start) >= 0
