@@ -8,16 +8,19 @@ import pytest
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.runtime.network.addresses import split_address
 from tests.fakes.certificate_authority import Authority
+from tests.fakes.varied_log import seal_topic, write_varied_log
 from tests.kafka.native import Native
 from tests.kafka.relay import Relay
 from tests.kafka.single_node import single_node
 from tests.kafka.table import clients_of
+from tests.sealing import SEAL_AT_ONCE
 
 _CONFIG = {
     "offsets.topic.num.partitions": 2,
     "group.heartbeat.interval.ms": 100,
     "log.cleaner.backoff.ms": 200,
     "log.preallocate.bytes": 0,
+    **SEAL_AT_ONCE,
 }
 
 
@@ -35,6 +38,16 @@ def native(tmp_path_factory):
         with closing(Native(cluster.bootstrap_servers, cluster.kafka_bootstrap)) as native:
             yield native
         cluster.kill_all()
+
+
+@pytest.fixture(scope="module")
+def sealed_topic(native):
+    """A topic, and its committed records as they were read before it was sealed."""
+    topic = native.topic()
+    write_varied_log(native.bootstrap, topic)
+    records = native.consume(topic)
+    seal_topic(native.bootstrap, topic)
+    return topic, records
 
 
 @pytest.fixture

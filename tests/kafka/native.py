@@ -15,6 +15,7 @@ class Native:
     """``kafka_bootstrap`` is where Kafka's clients reach the same cluster."""
 
     def __init__(self, bootstrap, kafka_bootstrap, tls=None):
+        self.bootstrap = bootstrap
         self.kafka_bootstrap = kafka_bootstrap
         self.tls = tls or {}
         self._config = {"bootstrap.servers": bootstrap, **self.tls}

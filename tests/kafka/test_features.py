@@ -117,6 +117,12 @@ def test_compaction(client, native):
     assert client.consume(topic, 5) == native.consume(topic)
 
 
+def test_sealing(client, sealed_topic):
+    """Read a sealed topic"""
+    topic, records = sealed_topic
+    assert client.consume(topic, len(records), "read_committed") == records
+
+
 def share_a_topic(client, native, protocol):
     """A second member comes and goes. Returns how many partitions the first gave up for it."""
     topic, group = native.topic(len(PARTITIONS)), new_name()

@@ -26,6 +26,7 @@ from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.restores import empty_the_cluster, restore_a_backup
 from tests.sdks.table import table
+from tests.sealing import SEAL_AT_ONCE
 
 _SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 
@@ -102,6 +103,7 @@ def relay(tmp_path_factory):
         offsets_topic_num_partitions=1,
         log_cleaner_backoff_ms=100,
         log_retention_check_interval_ms=100,
+        **SEAL_AT_ONCE,
     )
     relay.start(node.address)
     node.start()

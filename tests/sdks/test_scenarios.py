@@ -17,6 +17,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
 from tests.fakes.broker_node import batch_of
 from tests.fakes.certificate_authority import Authority
+from tests.fakes.varied_log import MERGED_OFFSET, seal_topic, write_varied_log
 from tests.sdks import raw_log, vectors
 from tests.sdks.driver import PATIENCE_S, DriverError, decoded, poll_until, record, values
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
@@ -203,6 +204,20 @@ def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
     driver = stage.driver().consumer(compacted_topic, group_id=group)
     assert values(driver.read(1)) == [b"1"]
     poll_until(lambda: driver.ask("commit") == {} and committed(stage, group) == 3, driver)
+
+
+def test_reads_each_record_once_while_the_topic_is_sealed(stage):
+    topic = stage.topic()
+    sent = write_varied_log(stage.address, topic)
+    driver = stage.driver().consumer(topic, fetch_max_bytes=1_024)
+    received = driver.read(MERGED_OFFSET)
+    seal_topic(stage.address, topic)
+    received += driver.read(len(sent) - len(received))
+    assert values(received) == sent
+    driver.ask("close")
+    stage.admin.alter_group_offsets(topic, {TopicPartition(topic, 0): MERGED_OFFSET})
+    rest = received[MERGED_OFFSET:]
+    assert driver.consumer(topic, group_id=topic).read(len(rest)) == rest
 
 
 def test_skips_aborted_transactions_and_commits_past_their_markers(stage):
