@@ -85,11 +85,14 @@ class FilledSpans:
                 return 0
             return min(_FILL_BYTES_MAX, CACHE_BYTES * 3 // (4 * len(self._ends)))
 
-    def claim_read_ahead(self, span: FilledSpan) -> bool:
-        """Return True, at most once for each span, if the next span should be filled now."""
+    def claim_read_ahead(self, span: FilledSpan, *, is_read: bool) -> bool:
+        """Return True, at most once for each span, if the next span should be filled now. Unless
+        the cache can keep two spans for every log, this one must have been read to its end."""
         with self._lock:
+            if not is_read and 2 * _FILL_BYTES_MAX * len(self._ends) > CACHE_BYTES:
+                return False
             is_due, span.is_sequential = span.is_sequential, False
-            return is_due and 2 * _FILL_BYTES_MAX * len(self._ends) <= CACHE_BYTES
+            return is_due
 
     def add(self, span: FilledSpan) -> None:
         """Cache a span that has just been filled."""

@@ -57,11 +57,15 @@ def read_sealed(
     end_offset = min(end_offset, segment.tail.next_offset)
     if (span := spans.find(path, offset)) is None:
         return _read_outline(files, segment, offset, bytes_max, end_offset)
-    ahead = span.next_offset
-    if ahead < end_offset and spans.claim_read_ahead(span) and spans.find(path, ahead) is None:
-        raise UnfilledError(_fill(files, segment, ahead, bytes_max, end_offset, is_ahead=True))
     frames, next_offset = span.read(offset, bytes_max, end_offset)
-    if next_offset == span.next_offset:
+    ahead, is_read = span.next_offset, next_offset == span.next_offset
+    if (
+        ahead < end_offset
+        and spans.claim_read_ahead(span, is_read=is_read)
+        and spans.find(path, ahead) is None
+    ):
+        raise UnfilledError(_fill(files, segment, ahead, bytes_max, end_offset, is_ahead=True))
+    if is_read:
         spans.evict_first(span)
     return frames
 

@@ -148,6 +148,13 @@ def test_only_a_reader_that_continues_has_batches_filled_ahead():
     assert [offset for _, offsets in fills for offset in offsets] == list(range(36))
 
 
+def test_a_small_cache_fills_ahead_only_at_the_end_of_a_span(monkeypatch):
+    monkeypatch.setattr(filled_spans, "CACHE_BYTES", 4 * _BATCH_BYTES)
+    log = log_of_large_batches(12)
+    assert fills_for(log, range(3)) == [(False, range(1)), (False, range(1, 4))]
+    assert fills_for(log, [3]) == [(True, range(4, 7))]
+
+
 def test_the_cache_is_bounded_and_drops_what_is_not_used(monkeypatch):
     monkeypatch.setattr(filled_spans, "CACHE_BYTES", 4 * _BATCH_BYTES)
     log = log_of_large_batches(12)
