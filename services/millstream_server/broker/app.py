@@ -58,8 +58,8 @@ from millstream_server.cluster.transactions.coordinators import TransactionCoord
 from millstream_server.logs.ingestion.otlp import worker as conversion_worker
 from millstream_server.logs.ingestion.writer import LineStore
 from millstream_server.logs.queries.context import SearchContext
-from millstream_server.logs.queries.scanning.workers import Workers
 from millstream_server.logs.queries.service import Searches
+from millstream_server.logs.queries.workers import Workers
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.table import CallTable

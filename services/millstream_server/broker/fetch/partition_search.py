@@ -10,7 +10,7 @@ from millstream_server.broker.replicas.isolation import READ_COMMITTED, READ_UNC
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.logs.queries.scanning.time_range import unreturned_times
-from millstream_server.logs.queries.scanning.workers import Workers
+from millstream_server.logs.queries.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.chunks import FileRange, StoredChunk
 from millstream_server.storage.model.errors import StorageError

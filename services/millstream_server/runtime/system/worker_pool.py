@@ -30,7 +30,11 @@ class _Worker:
         try:
             # A separate process group does not receive the Ctrl-C that stops the broker.
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", module], stdin=theirs.fileno(), process_group=0
+                [sys.executable, "-P", "-m", module],
+                stdin=theirs.fileno(),
+                process_group=0,
+                # Importing numpy would start a thread for each processor, which no worker uses.
+                env={**os.environ, "OPENBLAS_NUM_THREADS": "1"},
             )
         except OSError:
             self._socket.close()

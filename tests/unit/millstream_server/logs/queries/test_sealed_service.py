@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_server.logs.queries import leaders
-from millstream_server.logs.queries.scanning.worker import run_task
-from millstream_server.logs.queries.scanning.workers import Workers
+from millstream_server.logs.queries.worker import run_task
+from millstream_server.logs.queries.workers import Workers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.sealing import until_sealed

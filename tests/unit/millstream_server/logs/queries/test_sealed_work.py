@@ -115,6 +115,6 @@ async def test_the_newest_lines_of_a_single_timestamp_need_one_row_group(tmp_pat
 
 
 def test_a_worker_starts_without_pyarrow_and_numpy():
-    program = "import sys, millstream_server.logs.queries.scanning.worker; print(*sys.modules)"
+    program = "import sys, millstream_server.logs.queries.worker; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert not {"pyarrow", "numpy"}.intersection(modules)

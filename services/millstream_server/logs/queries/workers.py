@@ -3,7 +3,7 @@
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.runtime.system.worker_pool import WorkerPool
 
-_MODULE = "millstream_server.logs.queries.scanning.worker"
+_MODULE = "millstream_server.logs.queries.worker"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
 _NICENESS = 10
 
