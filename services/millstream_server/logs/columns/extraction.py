@@ -25,6 +25,8 @@ Headers = Sequence[tuple[str, bytes | None]]
 _HUGE_BYTES = 256 * 1024
 # Larger blocks are slower, because their decoded objects do not fit into the processor's cache.
 _BLOCK_LINES = 1536
+# The parts of a name are followed by recursion.
+_DEPTH_MAX = 64
 _SCALARS = {str, int, Number}
 
 
@@ -44,10 +46,11 @@ class Lines(NamedTuple):
 
 
 def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = False) -> FieldTable:
-    """Return a column for each of these fields that ``is_only_found_by_name``. With
+    """Return a column for each of these fields that can have one. With
     ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells."""
     row_count = len(lines.values)
-    wanted = [field for field in map(Field, dict.fromkeys(fields)) if field.is_only_found_by_name]
+    names = [name for name in dict.fromkeys(fields) if name.count(".") < _DEPTH_MAX]
+    wanted = [field for field in map(Field, names) if field.is_only_found_by_name]
     header_codes, header_lists = _distinct_headers(lines)
     builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
     block_count = max(1, row_count // _BLOCK_LINES) if wanted else 0
@@ -98,7 +101,8 @@ class _Results:
 class _ColumnBuilder:
     def __init__(self, field: Field, header_codes: Integers, header_lists: list[Headers]) -> None:
         self.field = field
-        self._zero_id = ZERO_IDS.get(field.name)
+        # These values do not count as existing, or may equal a JSON constant beside them.
+        self._special = {ZERO_IDS.get(field.name), "null", "true", "false"}
         self._header_codes = header_codes
         own = [
             tuple([header for header in headers if header[0] in field.header_names])
@@ -157,7 +161,7 @@ class _ColumnBuilder:
         if (
             text is None
             or not self._may_be_verbatim
-            or text == self._zero_id
+            or text in self._special
             or not fits_cell(text)
         ):
             return None, None

@@ -103,6 +103,16 @@ def test_a_rare_kind_of_line_has_its_cells_among_uniform_lines(rare, row):
     assert cells_of("n", *texts) == ["2" if text == rare else "1" for text in texts]
 
 
+@pytest.mark.parametrize("constant", ["null", "true", "false"])
+def test_a_text_that_spells_a_constant_does_not_stand_for_other_texts(constant):
+    texts = [f'{{"n":{constant},"extra":{{"n":"{text}"}}}}' for text in (constant, "tea")]
+    assert cells_of("n", *texts) == [constant, IRREGULAR]
+
+
+def test_a_very_deep_field_is_left_to_the_scan():
+    assert cells_of(".".join("a" * 600), '{"a":' * 600 + "1" + "}" * 600) == [IRREGULAR]
+
+
 def test_a_huge_text_is_left_to_the_scan():
     assert cells_of("n", "n=1", "n=1 " * 100_000) == ["1", IRREGULAR]
 
