@@ -1,7 +1,6 @@
 """Builds the bitmap of a row group from its raw and its decoded text. No I/O."""
 
 from collections.abc import Iterable
-from itertools import filterfalse
 from math import ceil
 
 import numpy as np
@@ -40,7 +39,7 @@ def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
     has_disguises = bool(decoded)
     if not data.isascii():
         # Folding is slow, so it is limited to the texts that need it.
-        others = BOUNDARY.join(filterfalse(bytes.isascii, present))
+        others = BOUNDARY.join([text for text in present if not text.isascii()])
         has_disguises |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
     windows = distinct_windows(BOUNDARY.join([data, *map(folded, decoded)]))
