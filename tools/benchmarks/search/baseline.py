@@ -29,7 +29,7 @@ _RATIOS_MAX = {
     # The index cannot help these queries.
     (_SEALED, "7f3a"): 2.5,
     (_SEALED, "error"): 2.5,
-    (_SEALED, 'message~"(dead|live)lock"'): 2.5,
+    (_SEALED, 'message~"[a-z]{12}"'): 2.5,
     (_UNSEALED, "5be07c41d9a3f268"): 1,
     (_UNSEALED, RARE_LITERAL): 1,
     (_UNSEALED, "level>=error"): 2,
@@ -73,8 +73,7 @@ def compare_with(
         times = f"times the CPU time of {baseline.name}"
         report.at_most(f"loading, {times}", loading_s[1] / loading_s[0], _LOADING_RATIO_MAX)
         for (topic, query), ratio_max in _RATIOS_MAX.items():
-            # A table's cell cannot contain a bare vertical bar.
-            name = f"{topic}: {query}".replace("|", "\\|")
+            name = f"{topic}: {query}"
             ratio = _ratio(name, clusters, repeat, report, topic=topic, query=query)
             report.at_most(f"{name}, {times}", ratio, ratio_max)
         name = f"{_UNSEALED}: histogram by level"
