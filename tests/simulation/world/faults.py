@@ -111,12 +111,18 @@ class FaultInjector:
         machine.died = died
         return f"{machine.host} {how} after {machine.dies_in} more operations of its disk"
 
-    def _crash_in_swap(self, fault: Fault) -> str | None:
+    def _crash_in_seal(self, fault: Fault) -> str | None:
+        return self._crash_in_swap(fault, "seals")
+
+    def _crash_in_merge(self, fault: Fault) -> str | None:
+        return self._crash_in_swap(fault, "merges")
+
+    def _crash_in_swap(self, fault: Fault, jobs: str) -> str | None:
         machine = self._world.running_broker(fault.first)
         if machine is None:
             return None
-        machine.before_swap.append(partial(self._crash_point, fault))
-        return f"{machine.host} will crash soon after its next rewrite"
+        machine.before_swap.setdefault(jobs, []).append(partial(self._crash_point, fault))
+        return f"{machine.host} will crash soon after one of its next {jobs}"
 
     def _kill_worker(self, fault: Fault) -> str | None:
         machine = self._world.running_broker(fault.first)

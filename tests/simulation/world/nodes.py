@@ -89,8 +89,8 @@ class Machine(ABC):
         self.died: Callable[[], None] = lambda: None
         # If set, a worker for sealed files dies after this many more of its disk operations.
         self.worker_dies_in: int | None = None
-        # Faults that each wait until a rewrite is about to replace segments.
-        self.before_swap: list[Callable[[], object]] = []
+        # Faults that each wait until one of the "seals" or "merges" is about to be swapped in.
+        self.before_swap: dict[str, list[Callable[[], object]]] = {}
         # The error with which the program last exited.
         self.gave_up: BaseException | None = None
         self._starts = 0

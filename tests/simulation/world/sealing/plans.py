@@ -46,12 +46,18 @@ def _follower_behind_sealing(random: Random) -> Plan:
 def _power_while_sealing(random: Random) -> Plan:
     """The only replica loses power while or soon after it replaces segments."""
     faults = [
-        Fault(1.5 + 2.5 * turn, "crash_in_swap", 0, random.randrange(3, 22), 0.0, 0.1)
+        Fault(1.5 + 2.5 * turn, "crash_in_seal", 0, random.randrange(3, 22), 0.0, 0.1)
         for turn in range(6)
     ]
     plan = scene_plan(faults, _WRITER, replicas=1)
     alone = replace(plan, brokers=1, sync_s=plan.sync_s[:1], drift_ppm=(0,))
     return _sealed(alone.with_faults(tuple(faults)))
+
+
+def _power_while_merging(random: Random) -> Plan:
+    """The same, but the replaced segments are sealed themselves."""
+    plan = _power_while_sealing(random)
+    return plan.with_faults(tuple(replace(fault, kind="crash_in_merge") for fault in plan.faults))
 
 
 def _sealing_before_truncation(random: Random) -> Plan:
@@ -96,6 +102,7 @@ SEALING_SCENES: dict[str, Callable[[Random], Plan]] = {
         _sealed_records_deleted,
         _power_while_sealing,
         _sealed_then_compacted,
+        _power_while_merging,
         _sealing_before_truncation,
     )
 }

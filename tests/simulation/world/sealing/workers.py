@@ -44,8 +44,8 @@ class SimWorkers(InProcessJobs):
         await asyncio.sleep(delay_s)
         for name in ["sealed_jobs_failed"] if isinstance(result, Failed) else _achievements(job):
             self._machine.world.count(name)
-        if isinstance(job, RewriteJob) and self._machine.before_swap:
-            self._machine.before_swap.pop()()
+            if waiting := self._machine.before_swap.get(name):
+                waiting.pop()()
         return result
 
     def execute(self, job: Job) -> Result:
