@@ -12,6 +12,8 @@ _WORKER_MODULE = "millstream_server.sealing.worker"
 _REWRITE_IDLE_S = 10
 _FILL_IDLE_S = 60
 _FILL_WORKERS = 2
+# Arrow's own allocator holds about 60 MB more while sealing, and is no faster.
+_REWRITE_ENVIRONMENT = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
 
 
 class SealedJobs(Protocol):
@@ -37,4 +39,11 @@ def fill_workers() -> SealedJobs:
 
 def rewrite_worker(niceness: int) -> SealedJobs:
     """Return the worker for background jobs. There is only one, which limits their memory."""
-    return _WorkerJobs("sealing", _WORKER_MODULE, 1, niceness=niceness, idle_s=_REWRITE_IDLE_S)
+    return _WorkerJobs(
+        "sealing",
+        _WORKER_MODULE,
+        1,
+        niceness=niceness,
+        idle_s=_REWRITE_IDLE_S,
+        environment=_REWRITE_ENVIRONMENT,
+    )

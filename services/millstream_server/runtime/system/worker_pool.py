@@ -9,6 +9,7 @@ import os
 import socket
 import subprocess
 import sys
+from collections.abc import Mapping
 
 import structlog
 
@@ -24,7 +25,7 @@ _log = structlog.get_logger()
 
 
 class _Worker:
-    def __init__(self, module: str, niceness: int) -> None:
+    def __init__(self, module: str, niceness: int, environment: Mapping[str, str]) -> None:
         """Start the process. Raises OSError."""
         self._socket, theirs = socket.socketpair()
         try:
@@ -34,7 +35,7 @@ class _Worker:
                 stdin=theirs.fileno(),
                 process_group=0,
                 # Importing numpy would start a thread for each processor, which no worker uses.
-                env={**os.environ, "OPENBLAS_NUM_THREADS": "1"},
+                env={**environment, **os.environ, "OPENBLAS_NUM_THREADS": "1"},
             )
         except OSError:
             self._socket.close()
@@ -77,15 +78,23 @@ class WorkerPool:
     """Runs tasks in the order of their arrival, on at most ``count`` processes."""
 
     def __init__(
-        self, name: str, module: str, count: int, niceness: int, idle_s: float = _IDLE_S
+        self,
+        name: str,
+        module: str,
+        count: int,
+        niceness: int,
+        *,
+        idle_s: float = _IDLE_S,
+        environment: Mapping[str, str] | None = None,
     ) -> None:
         """Each process runs ``module``, which calls ``worker_process.serve``. It exits after
-        ``idle_s`` without a task."""
+        ``idle_s`` without a task. ``environment`` has defaults for its variables."""
         self._name = name
         self._module = module
         self._niceness = niceness
         self._count = count
         self._idle_s = idle_s
+        self._environment = environment or {}
         self._queue: asyncio.Queue[tuple[bytes, asyncio.Future[bytes]]] = asyncio.Queue()
         # Each of these tasks owns one process.
         self._serving: set[asyncio.Task[None]] = set()
@@ -143,7 +152,7 @@ class WorkerPool:
         if result.done():
             return worker
         try:
-            worker = worker or _Worker(self._module, self._niceness)
+            worker = worker or _Worker(self._module, self._niceness, self._environment)
         except OSError as error:
             _log.error("a worker cannot start", pool=self._name, reason=str(error))
             _fail(
