@@ -6,7 +6,11 @@ import pytest
 
 from millstream.record import parse_header
 from millstream.record.batch import BROKER_BYTES, broker_head, build_batch, frame
+from millstream_server.runtime.system.production import SystemFiles
 from tests.checker.replicas import compare
+from tests.fakes.compacting import keyed_batch
+from tests.fakes.sealing import seal
+from tests.fakes.storage import Appender
 
 TOPIC = bytes(range(16))
 
@@ -65,3 +69,15 @@ def test_a_log_that_cannot_be_read_or_is_missing(tmp_path: Path) -> None:
         "two",
         "three ends at 0, acknowledged up to 1",
     ]
+
+
+def test_sealed_replicas_are_compared_record_by_record(tmp_path: Path) -> None:
+    last_values = {"plain": b"\xff", "sealed": b"\xff", "wrong": b"\xfe"}
+    for name, last in last_values.items():
+        appender = Appender(SystemFiles(), path=str(tmp_path / name))
+        appender.append(*(keyed_batch([(b"key", value)]) for value in (b"a", None, last)))
+        if name != "plain":
+            seal(appender.log)
+        appender.directory.close()
+    _, problems = compare({name: tmp_path / name for name in last_values}, *appender.log.key, 3)
+    assert problems == ["plain and wrong differ in the record at 2"]

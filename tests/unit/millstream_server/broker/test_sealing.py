@@ -125,6 +125,17 @@ async def test_a_hanging_worker_delays_neither_producers_nor_the_shutdown(node: 
     assert not worker.running
 
 
+async def test_a_restart_removes_the_files_of_an_interrupted_job(node: BrokerNode) -> None:
+    await until_sealed(log := await write(node, "logs"))
+    await node.stop()
+    files, path = SystemFiles(), f"{log.path}/sealing-0123456789ab.parquet.tmp"
+    files.open(path, create=True).close()
+    again = BrokerNode(node.metadata, Path(node.app.path), config=CONFIG)
+    await again.start(epoch=2)
+    await again.stop()
+    assert not files.exists(path)
+
+
 async def test_a_log_whose_jobs_fail_is_reported_and_blocks_no_other(node: BrokerNode) -> None:
     worker = UnreliableWorker(node)
     topic_id = await node.lead("logs.bad")
