@@ -1,7 +1,6 @@
 """Builds search indexes in memory."""
 
 from millstream_server.logs.index.bitmaps import build_bitmap
-from millstream_server.logs.index.layout import RowGroup
 from millstream_server.logs.index.reader import SearchIndex
 from millstream_server.logs.index.writer import encode_index
 
@@ -20,14 +19,14 @@ class Ranges:
         return self._data[position : position + length]
 
 
-def row_group(number):
-    return RowGroup(10 * number, 10 * number + 10, 7, 4000, -number, 2**62 + number)
-
-
 def encoded(groups, sections=None, identity=IDENTITY):
     """Return the index file for row groups, each of which is a list of texts."""
-    bitmaps = [(row_group(number), build_bitmap(texts)) for number, texts in enumerate(groups)]
+    bitmaps = list(map(build_bitmap, groups))
     return encode_index(identity, bitmaps, sections or {})
+
+
+def all_groups(index):
+    return range(len(index.slice_starts) - 1)
 
 
 def opened(data):

@@ -12,7 +12,7 @@ from msgspec import json, msgpack
 
 from millstream_server.logs.columns.schema import Column
 from millstream_server.logs.columns.summaries import SUMMARY_VERSION
-from millstream_server.logs.index.layout import Bitmap, RowGroup, Section
+from millstream_server.logs.index.layout import Bitmap, Section
 from millstream_server.logs.index.reader import SearchIndex, UnusableIndexError
 from millstream_server.logs.index.writer import encode_index
 from millstream_server.logs.line.version import PARSER_VERSION
@@ -58,23 +58,12 @@ def index_file(
     sealed: SealedFile, bitmaps: Sequence[Bitmap], summaries: Sequence[Summaries]
 ) -> bytes:
     """Return the search index of a Parquet file."""
-    groups = [
-        RowGroup(
-            group.first_offset,
-            group.next_offset,
-            group.row_count,
-            group.size_bytes,
-            group.min_sort_ms,
-            group.max_sort_ms,
-        )
-        for group in sealed.groups
-    ]
     parts = {
         VALUE_SUMMARIES: [summary.values for summary in summaries],
         COUNT_SUMMARIES: [summary.counts for summary in summaries],
     }
     sections = {name: Section(SUMMARY_VERSION, msgpack.encode(parts[name])) for name in parts}
-    return encode_index(sealed.id, [*zip(groups, bitmaps, strict=True)], sections)
+    return encode_index(sealed.id, bitmaps, sections)
 
 
 def read_summaries(index: SearchIndex, kind: str) -> list[bytes] | None:

@@ -41,11 +41,6 @@ def stored_names(columns: Sequence[Column]) -> list[str]:
     return [*(column.name for column in columns), NOTES] if columns else []
 
 
-def text_names(columns: Sequence[Column]) -> list[str]:
-    """Return the names of the arrays that are best read as dictionaries."""
-    return [field.name for field in arrow_fields(columns) if field.type == pa.string()]
-
-
 def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
     """Return an array for each of the ``arrow_fields``."""
     arrays, noted = [], {}

@@ -27,20 +27,6 @@ CHECKSUM_BYTES = 4
 STRIPES = 512
 
 
-class RowGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A row group of the Parquet file."""
-
-    base_offset: int
-    #: The offset after that of the last row.
-    end_offset: int
-    rows: int
-    #: The uncompressed size.
-    record_bytes: int
-    #: The range of the timestamps by which a search sorts and filters.
-    min_timestamp_ms: int
-    max_timestamp_ms: int
-
-
 class Bitmap(msgspec.Struct, frozen=True):
     """A Bloom filter of the windows of one row group."""
 
@@ -66,7 +52,7 @@ class Directory(msgspec.Struct, frozen=True):
     normalization_version: int
     #: Each version of Unicode adds letters to the case folding.
     unicode_version: str
-    groups: list[RowGroup]
+    #: These two have an entry for each row group.
     slice_bytes: list[int]
     has_disguises: list[bool]
     #: The name, version and size of each section.

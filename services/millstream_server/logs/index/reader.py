@@ -17,11 +17,10 @@ from millstream_server.logs.index.layout import (
     STRIPES,
     Bitmap,
     Directory,
-    RowGroup,
     block_checksum,
 )
 
-# This covers the directory of a file with about 180 row groups.
+# This covers the directory of a file with over 1,000 row groups.
 _FIRST_READ_BYTES = 8 << 10
 # A corrupt size must not cause a huge allocation.
 _DIRECTORY_BYTES_MAX = 64 << 20
@@ -48,7 +47,6 @@ class SearchIndex:
         directory, self._crc, self._stripes_start = self._read_directory()
         if directory.identity != identity:
             raise UnusableIndexError("the search index belongs to another Parquet file")
-        self.groups: Sequence[RowGroup] = directory.groups
         self.has_current_normalization = directory.normalization_version == NORMALIZATION_VERSION
         self.has_current_unicode = directory.unicode_version == unidata_version
         self._has_disguises = directory.has_disguises

@@ -14,25 +14,23 @@ from millstream_server.logs.index.layout import (
     STRIPES,
     Bitmap,
     Directory,
-    RowGroup,
     Section,
     block_checksum,
 )
 
 
 def encode_index(
-    identity: bytes, groups: Sequence[tuple[RowGroup, Bitmap]], sections: Mapping[str, Section]
+    identity: bytes, bitmaps: Sequence[Bitmap], sections: Mapping[str, Section]
 ) -> bytes:
-    """Return the index of the Parquet file that has this identity and these row groups."""
-    slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for _, bitmap in groups]
+    """Return the index of the Parquet file with this identity, given each row group's bitmap."""
+    slices = [(bitmap.bits, len(bitmap.bits) // STRIPES) for bitmap in bitmaps]
     directory = msgspec.msgpack.encode(
         Directory(
             identity,
             NORMALIZATION_VERSION,
             unidata_version,
-            groups=[group for group, _ in groups],
             slice_bytes=[size for _, size in slices],
-            has_disguises=[bitmap.has_disguises for _, bitmap in groups],
+            has_disguises=[bitmap.has_disguises for bitmap in bitmaps],
             sections=[(name, each.version, len(each.data)) for name, each in sections.items()],
         )
     )

@@ -31,7 +31,8 @@ def kinds_of(columns):
 def through_parquet(columns, arrays):
     file, schema = io.BytesIO(), pa.schema(arrow.arrow_fields(columns))
     pq.write_table(pa.table(arrays, schema=schema), file, row_group_size=25)
-    return pq.ParquetFile(file, read_dictionary=arrow.text_names(columns)).read()
+    texts = [field.name for field in schema if field.type == pa.string()]
+    return pq.ParquetFile(file, read_dictionary=texts).read()
 
 
 def stored(columns, lines):

@@ -16,7 +16,7 @@ from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.queries.language.parser import parse_query
 from millstream_server.logs.queries.scanning.index_lookup import lookup_for
 from tests.fakes.disguised_lines import MUTATIONS, queries_about
-from tests.fakes.search_index import IDENTITY, Ranges, encoded, opened
+from tests.fakes.search_index import IDENTITY, Ranges, all_groups, encoded, opened
 from tests.log_formats import WRAPPERS
 
 UNRELATED = [b'{"level":"INFO","message":"paid"}']
@@ -34,7 +34,7 @@ PARTS = (
 
 
 def candidates(query, index):
-    return lookup_for(parse_query(query).required()).candidates(index, range(len(index.groups)))
+    return lookup_for(parse_query(query).required()).candidates(index, all_groups(index))
 
 
 def raw(text):
