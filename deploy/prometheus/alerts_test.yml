@@ -99,6 +99,39 @@ tests:
       - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDiskSpaceLow"}', value: 1}]}
       - {eval_time: 16m, expr: *firing, exp_samples: []}
 
+  - name: MillstreamDiskFillingUp
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_disk_time_until_full_seconds{cluster="a",instance="one"}', values: "90000x4 9000x19 90000x10"}
+    promql_expr_test:
+      - {eval_time: 19m, expr: *firing, exp_samples: []}
+      - {eval_time: 23m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDiskFillingUp"}', value: 1}]}
+      - {eval_time: 26m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamDiskRejectsTopics
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_disk_rejected_topics{cluster="a",instance="one"}', values: "0x4 1x4 0x10"}
+    promql_expr_test:
+      - {eval_time: 5m, expr: *firing, exp_samples: []}
+      - {eval_time: 8m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDiskRejectsTopics"}', value: 1}]}
+      - {eval_time: 11m, expr: *firing, exp_samples: []}
+
+  - name: MillstreamDiskLimitExceeded
+    interval: 1m
+    input_series:
+      - *scraped
+      - *controller
+      - {series: 'millstream_disk_limit_exceeded{cluster="a",instance="one"}', values: "0x4 1x9 0x10"}
+    promql_expr_test:
+      - {eval_time: 9m, expr: *firing, exp_samples: []}
+      - {eval_time: 13m, expr: *firing, exp_samples: [{labels: '{alertname="MillstreamDiskLimitExceeded"}', value: 1}]}
+      - {eval_time: 16m, expr: *firing, exp_samples: []}
+
   - name: MillstreamDiskRefusesAppends
     interval: 1m
     input_series:

@@ -2,11 +2,17 @@
 freed."""
 
 import contextlib
+import shutil
 import subprocess
 import time
+from base64 import b85encode
 from collections.abc import Iterator
 from pathlib import Path
+from random import Random
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
+import pyarrow.parquet
 import pytest
 
 from millstream import (
@@ -29,6 +35,7 @@ from tests.cluster.replicated import (
     wait_in_sync,
 )
 from tests.programs import installed
+from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.waiting import wait_until
 
 DISK_MB = 96
@@ -111,6 +118,71 @@ def test_a_full_disk(small_disk: Path) -> None:
         node.kill()
         node.start()
         assert count(node.address) == kept + 1
+    finally:
+        node.stop()
+
+
+def is_stored(folder: Path, text: bytes) -> bool:
+    """True if a file may contain the text. A file that changes meanwhile counts as one."""
+    try:
+        for path in filter(Path.is_file, folder.rglob("*")):
+            if ".parquet" in path.name:
+                content = repr(pyarrow.parquet.read_table(path).to_pydict()).encode()
+            else:
+                content = path.read_bytes()
+            if text in content:
+                return True
+    except (OSError, ValueError):
+        return True
+    return False
+
+
+def test_a_flood_spares_quiet_topics_and_its_sealed_records_can_be_trimmed(
+    small_disk: Path,
+) -> None:
+    (small_disk / "filler").write_bytes(bytes(83 << 20))
+    node, random = EmbeddedNode(small_disk / "node", **SEAL_AT_ONCE), Random(1)
+    noisy = TopicPartition("logs.noisy", 0)
+    node.start()
+    try:
+        with (
+            Admin(bootstrap_servers=node.address) as admin,
+            Producer(bootstrap_servers=node.address) as producer,
+        ):
+
+            def findings() -> dict[str, str]:
+                return {found.code: found.text for found in admin.describe_health().findings}
+
+            def post(topic: str, lines: bytes) -> str:
+                """Return the error, if there is one."""
+                try:
+                    with urlopen(f"http://{node.address}/v1/lines?topic={topic}", lines):
+                        return ""
+                except HTTPError as error:
+                    return f"{error.code} {error.read().decode()}"
+
+            assert not post(noisy.topic, b"before\npassword=hunter2\nthe next line")
+            for _ in range(20):
+                producer.send_and_wait(noisy.topic, random.randbytes(100_000))
+            wait_until(lambda: "growing fastest: logs.noisy" in findings().get("DISK_FILLING", ""))
+            while not (error := post(noisy.topic, b"x")):
+                while not post(noisy.topic, b85encode(random.randbytes(100_000))):
+                    pass
+                wait_until_sealed(node.address, noisy.topic)
+            assert error.startswith("503")
+            assert "DISK_FULL" in error
+            producer.send_and_wait("logs.quiet", b"an error")
+
+            assert is_stored(small_disk / "node", b"hunter2")
+            admin.delete_records({noisy: 2})
+            wait_until(lambda: not is_stored(small_disk / "node", b"hunter2"), pause_s=0.2)
+            with Consumer(bootstrap_servers=node.address, auto_offset_reset="earliest") as consumer:
+                consumer.assign([noisy])
+                assert next(iter(consumer)).value == b"the next line"
+                end = consumer.end_offsets([noisy])[noisy]
+            admin.delete_records({noisy: end - 3})
+            wait_until(lambda: shutil.disk_usage(small_disk).free > 11_000_000)
+            producer.send_and_wait(noisy.topic, b"accepted again")
     finally:
         node.stop()
 

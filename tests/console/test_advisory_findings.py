@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
-from millstream import Admin
+from millstream import Admin, Producer
 from millstream.testing import Cluster
 from tests.console.pages import rows, visit
 
@@ -16,7 +16,7 @@ def cluster(tmp_path_factory):
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
     ):
         admin.create_topics(["kept"])
-    with Cluster(**settings) as cluster:
+    with Cluster(log_retention_disk_bytes=1_000_000, **settings) as cluster:
         yield cluster
 
 
@@ -24,3 +24,11 @@ def test_a_node_whose_lower_retention_is_not_applied_is_up(page):
     visit(page, "cluster")
     expect(page.get_by_role("region", name="Health")).to_contain_text("a lower default retention")
     expect(rows(page, "nodes").last).to_contain_text("Up")
+
+
+def test_a_warning_about_a_disk_is_also_shown_on_the_other_pages(page, cluster):
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        for _ in range(2):
+            producer.send_and_wait("kept", bytes(600_000))
+    visit(page, "topics")
+    expect(page.locator(".banner")).to_contain_text("cannot keep its disk limit of 1.0 MB")

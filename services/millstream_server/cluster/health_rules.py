@@ -335,7 +335,7 @@ def _above_limit(disk: DiskFacts) -> Finding:
 
 
 def _not_sealing(disk: DiskFacts) -> Finding:
-    text = f"on broker {disk.node_id}, {disk.sealing_obstacle}"
+    text = f"sealing is stuck on broker {disk.node_id}: {disk.sealing_obstacle}"
     return Finding(Code.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
 
 

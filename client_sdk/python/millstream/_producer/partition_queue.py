@@ -14,6 +14,7 @@ class PartitionQueue:
     __slots__ = (
         "drafts",
         "in_flight",
+        "last_failure",
         "leader_epoch",
         "next_sequence",
         "number",
@@ -43,6 +44,8 @@ class PartitionQueue:
         self.retry_at_ms = 0
         # Leader epoch at the last send. After an election we retry without waiting.
         self.leader_epoch = -1
+        # The error of the latest attempt. It explains why the later batches were never sent.
+        self.last_failure: MillstreamError | None = None
 
     def add(self, batch: Batch) -> None:
         """Queue a batch that may still grow, and stop the earlier batches from growing.

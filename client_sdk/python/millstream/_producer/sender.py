@@ -300,6 +300,7 @@ class Sender:
         offset = result.base_offset if result.HasField("base_offset") else None
         appended_ms = result.append_timestamp_ms if queue.topic.info.log_append_time else None
         durability = _DURABILITIES.get(result.durability) or Durability.UNSPECIFIED
+        queue.last_failure = None
         self._finish(queue, batch, None, offset, appended_ms, durability)
 
     def _finish(
@@ -336,7 +337,7 @@ class Sender:
         batch.indeterminate = batch.indeterminate or error.indeterminate
         if batch.before_restore and isinstance(error, SEQUENCE_ERRORS):
             batch.indeterminate = False
-        batch.last_failure = error
+        batch.last_failure = queue.last_failure = error
         if not isinstance(error, TimedOutError):  # a quota explains only a timeout
             batch.throttled = None
         earlier = queue.in_flight[: queue.in_flight.index(batch)]
@@ -410,7 +411,7 @@ class Sender:
             for batch in queue.batches():
                 if batch.created_ms > limit_ms:
                     break
-                self.abandon(queue, batch, _expired(batch))
+                self.abandon(queue, batch, _expired(queue, batch))
         late_ms = now_ms - self._config.request_timeout_ms
         return list({call.node_id for call in self._calls.values() if call.sent_ms <= late_ms})
 
@@ -635,7 +636,7 @@ def _lost_partition(queue: PartitionQueue) -> MillstreamError:
     )
 
 
-def _expired(batch: Batch) -> MillstreamError:
+def _expired(queue: PartitionQueue, batch: Batch) -> MillstreamError:
     """Return the error for a batch that reached delivery.timeout.ms.
 
     If the broker rejected every attempt, its reason is more helpful than a timeout.
@@ -644,7 +645,8 @@ def _expired(batch: Batch) -> MillstreamError:
     if (quota := batch.throttled) is not None:
         return TimedOutError(f"{text}, because {quota.message}", details=quota.details)
     if last is None:
-        return TimedOutError(text)
+        earlier = queue.last_failure
+        return TimedOutError(f"{text}; an earlier batch failed with {earlier}" if earlier else text)
     if batch.indeterminate:
         return TimedOutError(f"{text}; the last attempt failed with {last}", details=last.details)
     return type(last)(f"{last.message} ({text})", details=last.details)

@@ -63,6 +63,27 @@ spec:
           annotations:
             summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free."
             action: "Free some disk space, or lower retention.ms or retention.bytes, before the broker rejects writes."
+        - alert: MillstreamDiskFillingUp
+          expr: millstream_disk_time_until_full_seconds < 6 * 3600
+          for: 15m
+          labels: {severity: warning}
+          annotations:
+            summary: "The logs will fill the disk of {{ $labels.instance }} in about {{ $value | humanizeDuration }}."
+            action: "Find the topics that grow fastest. Lower their retention, or set log.retention.disk.percent."
+        - alert: MillstreamDiskRejectsTopics
+          expr: millstream_disk_rejected_topics > 0
+          for: 1m
+          labels: {severity: critical}
+          annotations:
+            summary: "The disk of {{ $labels.instance }} is nearly full: writes to {{ $value }} fast-growing topics are rejected."
+            action: "Run `millstream cluster health` to see the topics. Trim them, lower their retention, or free other disk space."
+        - alert: MillstreamDiskLimitExceeded
+          expr: millstream_disk_limit_exceeded == 1
+          for: 5m
+          labels: {severity: warning}
+          annotations:
+            summary: "{{ $labels.instance }} cannot keep its disk limit."
+            action: "Run `millstream cluster health` to see why. The limit deletes only from log topics, and needs their leaders."
         - alert: MillstreamDiskRefusesAppends
           expr: max by (cluster, millstream_cluster) (millstream_refusing_disks) > 0
           for: 1m

@@ -3,9 +3,10 @@
 import { NodeRole } from "@millstream/v1/metadata_service_pb";
 import { type DescribeHealthResponse, HealthStatus } from "@millstream/v1/monitoring_service_pb";
 import { useQuery } from "@tanstack/react-query";
-import { CircleAlert, WifiOff } from "lucide-react";
+import { CircleAlert, TriangleAlert, WifiOff } from "lucide-react";
 import { metadata } from "../api/clients";
-import { headline } from "../cluster/health";
+import { sentence } from "../api/failure";
+import { headline, withCode } from "../cluster/health";
 import { href } from "../route";
 
 const BROKERS_REFRESH_MS = 60_000;
@@ -45,13 +46,18 @@ export function Disconnected({ brokers }: { brokers: string[] }) {
   );
 }
 
-export function Critical({ health }: { health: DescribeHealthResponse | undefined }) {
-  if (health?.status !== HealthStatus.CRITICAL) return null;
+/** Critical problems, and the warnings about disks, which become critical if they are ignored. */
+export function Urgent({ health }: { health: DescribeHealthResponse | undefined }) {
+  const isCritical = health?.status === HealthStatus.CRITICAL;
+  const disk = health?.findings.find(({ code }) => code.startsWith("DISK_"));
+  const text = isCritical ? headline(health).join(" ") : disk && sentence(disk.text);
+  if (!text) return null;
+  const Icon = isCritical ? CircleAlert : TriangleAlert;
   return (
-    <div className="banner" role="status">
-      <CircleAlert aria-hidden />
+    <div className={isCritical ? "banner" : "banner warning"} role="status">
+      <Icon aria-hidden />
       <p>
-        {headline(health).join(" ")}
+        {withCode(text)}
         <a href={href("cluster")}>Show the cluster</a>
       </p>
     </div>

@@ -35,7 +35,7 @@ import { Page } from "../ui/layout";
 import { Empty } from "../ui/states";
 import { theme, toggleTheme } from "../ui/theme";
 import { Toasts } from "../ui/toasts";
-import { Critical, Disconnected, useOtherBrokers } from "./banners";
+import { Disconnected, Urgent, useOtherBrokers } from "./banners";
 import { CrashGuard } from "./crash_guard";
 import { Logo } from "./logo";
 import { ShortcutsDialog, useShortcuts } from "./shortcuts";
@@ -168,7 +168,7 @@ export function Shell({ identity, disconnected, onSignIn }: Props) {
         {disconnected ? (
           <Disconnected brokers={otherBrokers} />
         ) : (
-          current?.page !== "cluster" && <Critical health={health} />
+          current?.page !== "cluster" && <Urgent health={health} />
         )}
         <CrashGuard key={`${current?.page}/${route.name}`}>
           {current?.allowed ? (

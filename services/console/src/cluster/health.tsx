@@ -31,7 +31,7 @@ export function UnknownHealth({ reason }: { reason: string }) {
 }
 
 /** A finding, with the commands that it names between backticks as code. */
-function withCode(text: string) {
+export function withCode(text: string) {
   return text
     .split(/(`[^`]+`)/)
     .map((part) => (part.startsWith("`") ? <code key={part}>{part.slice(1, -1)}</code> : part));

@@ -111,7 +111,9 @@ class DiskLimit:
             if log.retention.has_deleted_offsets:
                 retained = await measure(self._replicas, log, log.retention.retained_bytes)
                 size = size if retained is None else min(size, retained)
-            sizes[log.key] = limit_plan.size_once_sealed(size, unsealed_bytes)
+            sizes[log.key] = limit_plan.size_once_sealed(
+                size, unsealed_bytes, log.sealer.sealed_sizes()
+            )
         return sizes
 
     def _unsealed_bytes(self, replica: Replica) -> int:

@@ -13,8 +13,11 @@ from millstream_server.storage.model.retention import LogPart
 _KEPT_PARTS = 10
 # Deleting a part of a segment copies the rest, so records are deleted in steps of about 5%.
 _STEPS = 20
-# A hopeful guess, because a deletion cannot be undone. The true size counts once it is known.
-_SEALING_RATIO = 20
+# The estimates of sealed sizes are hopeful, because a deletion cannot be undone. A log's own ratio
+# is used once it has sealed enough records.
+_SEALED_RATIO = 0.05
+_OWN_RATIO_FACTOR = 0.8
+_OWN_RATIO_FROM_BYTES = 2_000_000
 _SEALING_WAIT_MS = 60_000
 _SEALING_PROGRESS_MS = 30_000
 
@@ -30,10 +33,14 @@ def step_bytes(limit: int) -> int:
     return max(1, limit // _STEPS)
 
 
-def size_once_sealed(size_bytes: int, unsealed_bytes: int) -> int:
-    """Estimate the size that a log has after its backlog is sealed."""
-    unsealed_bytes = min(size_bytes, unsealed_bytes)
-    return size_bytes - unsealed_bytes + unsealed_bytes // _SEALING_RATIO
+def size_once_sealed(size_bytes: int, unsealed_bytes: int, sealed_sizes: tuple[int, int]) -> int:
+    """Estimate the size that a log has after its backlog is sealed. ``sealed_sizes`` is the size of
+    its sealed records before and after sealing."""
+    record_bytes, disk_bytes = sealed_sizes
+    ratio = _SEALED_RATIO
+    if record_bytes >= _OWN_RATIO_FROM_BYTES:
+        ratio = _OWN_RATIO_FACTOR * min(1, disk_bytes / record_bytes)
+    return size_bytes - round(min(size_bytes, unsealed_bytes) * (1 - ratio))
 
 
 def deletable_bytes(log_topic_bytes: int, limit: int) -> int:

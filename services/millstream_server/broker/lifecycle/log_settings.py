@@ -17,6 +17,10 @@ _SEGMENT_MS_MIN = 1000
 # A coordinator that takes over a shard reads its whole log, and the active segment is never
 # compacted.
 _SHARD_SEGMENT_BYTES = 512 * 1024
+# Two such segments still fit above the reserve after a flood has been rejected.
+_DISK_PARTS = 80
+_LIMIT_PARTS = 10
+_FITTED_BYTES_MIN = 1024 * 1024
 
 
 def log_config(
@@ -61,3 +65,12 @@ def log_config(
         tombstone_retention_ms=settings.delete_retention_ms,
         producer_expiry_ms=_NEVER_MS if topic.internal else defaults.producer_expiry_ms,
     )
+
+
+def fitted_to_disk(config: LogConfig, total_bytes: int, limit_bytes: int | None) -> LogConfig:
+    """Shrink the segments of a sealed topic to suit a small disk, or a low disk limit. Sealing and
+    trimming rewrite a whole segment, which must be possible when space is short. ``total_bytes`` is
+    0 if the size of the disk is unknown."""
+    bounds = (total_bytes // _DISK_PARTS, (limit_bytes or 0) // _LIMIT_PARTS)
+    fitted = (max(bound, _FITTED_BYTES_MIN) for bound in bounds if bound)
+    return replace(config, segment_bytes=min((config.segment_bytes, *fitted)))

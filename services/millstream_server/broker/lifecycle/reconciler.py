@@ -24,7 +24,7 @@ from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topics.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
-from millstream_server.broker.lifecycle.log_settings import log_config
+from millstream_server.broker.lifecycle.log_settings import fitted_to_disk, log_config
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.registry import Replicas
@@ -126,6 +126,8 @@ class Reconciler:
 
     async def run(self) -> None:
         """Apply the queued changes until the task is cancelled."""
+        with suppress(OSError):  # The size of segments depends on that of the disk.
+            await self._context.disk.read_usage(self._upkeep)
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -321,7 +323,11 @@ class Reconciler:
         return settings(topic.configs, defaults, is_log_topic=is_log_topic)
 
     def _log_config(self, topic: TopicState, state: PartitionState) -> LogConfig:
-        return log_config(self._context.config.log_defaults, self._settings(topic), topic, state)
+        context, chosen = self._context, self._settings(topic)
+        config = log_config(context.config.log_defaults, chosen, topic, state)
+        if chosen.sealing:
+            return fitted_to_disk(config, context.disk.total_bytes, context.config.disk_bytes_max)
+        return config
 
     async def _open(self, topic: TopicState, state: PartitionState) -> Replica:
         chosen, config = self._settings(topic), self._log_config(topic, state)

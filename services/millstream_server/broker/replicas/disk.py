@@ -162,6 +162,13 @@ class Disk:
             done = partial(self._usage_read, self._written_bytes - size_bytes)
             self._reads.submit(self._directory.disk_usage, done)
 
+    def check_accepted(self, partition: Partition) -> None:
+        """Raise ServiceError if all clients' appends to a partition are currently rejected."""
+        self._space.check(self._clock.monotonic_ms(), essential=False)
+        self._check_followers(partition)
+        if partition.topic_id in self._shares.exhausted:
+            raise self._share_error(partition.node_id, partition)
+
     def _check_followers(self, partition: Partition) -> None:
         now_ms = self._clock.monotonic_ms()
         for node_id, (until_ms, topic_ids) in tuple(self._followers.items()):

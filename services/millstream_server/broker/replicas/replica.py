@@ -50,6 +50,7 @@ _REASON_BY_DECISION = {
         "the batch does not belong to the transaction that is open in this partition",
     ),
 }
+_GAPS = (Decision.OUT_OF_ORDER, Decision.UNKNOWN_PRODUCER)
 # By whether the partition is in fsync mode, and then by whether the append has acks=all.
 _DURABILITY = (
     (pb.DURABILITY_LEADER_MEMORY, pb.DURABILITY_REPLICATED_MEMORY),
@@ -200,6 +201,9 @@ class Replica:
             if verdict.decision is Decision.APPEND:
                 new += 1
             elif new or verdict.decision in _REASON_BY_DECISION:
+                if verdict.decision in _GAPS and not self.internal:
+                    # Report the cause of the gap, if the disk has rejected the previous batch.
+                    self._context.disk.check_accepted(self.state)
                 raise self._sequence_error(verdict, append.batches[0].header.producer_id)
         first = verdicts[0]
         if first.decision is Decision.DUPLICATE_HIT:

@@ -212,6 +212,17 @@ def test_delivery_timeout_before_the_first_send_is_definite() -> None:
     assert world.accumulator.buffered == 0
 
 
+def test_a_batch_that_expires_behind_a_rejected_batch_names_the_rejection() -> None:
+    world = ProduceWorld(delivery_timeout_ms=5_000, request_timeout_ms=1_000)
+    world.send(b"a")
+    world.answer(world.collect()[0], "DISK_FULL")
+    batch, index = world.send(b"b")
+    world.wait(5_001)
+    world.sender.expire(world.clock.now_ms)
+    with pytest.raises(TimedOutError, match="an earlier batch failed with DISK_FULL"):
+        batch.result_of(index)
+
+
 def test_delivery_timeout_in_flight_is_indeterminate_and_leaves_no_gap_behind() -> None:
     world = ProduceWorld(delivery_timeout_ms=5_000, request_timeout_ms=1_000)
     batch, index = world.send(b"a")

@@ -45,4 +45,7 @@ def test_a_limit_that_cannot_be_kept_is_reported():
 
 def test_sealing_that_makes_no_progress_is_reported():
     [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_obstacle="a job keeps failing"))
-    assert (finding.code, finding.text) == ("SEALING_STUCK", "on broker 1, a job keeps failing")
+    assert (finding.code, finding.text) == (
+        "SEALING_STUCK",
+        "sealing is stuck on broker 1: a job keeps failing",
+    )

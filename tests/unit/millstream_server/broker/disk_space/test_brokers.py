@@ -3,14 +3,17 @@
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1.disk_service_pb2 import DeleteOldestRequest
 from millstream_server.broker.disk_space.servicer import DiskServicer
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import batch_of, produce_request, with_config
+from tests.sealing import until_sealed
 from tests.waiting import until
 
 MB = 10**6
@@ -36,9 +39,9 @@ async def create(leader, *names, replicas=(1,), configs=None):
         await leader.until_leading(name)
 
 
-async def write(node, topic, count=1, size=100_000):
+async def write(node, topic, count=1, size=100_000, **fields):
     """Write records, and return the first error."""
-    request = produce_request(node.metadata.image.topic_ids[topic], batch_of(bytes(size)))
+    request = produce_request(node.metadata.image.topic_ids[topic], batch_of(bytes(size), **fields))
     for _ in range(count):
         async for response in node.stub.Produce([request]):
             for result in response.results:
@@ -65,6 +68,7 @@ async def test_a_flood_is_rejected_until_it_is_trimmed_and_other_topics_work(
     for _ in range(10):
         assert not await write(leader, "quiet", size=100)
         assert await write(leader, "flood", size=100) == error
+    assert await write(leader, "flood", producer_id=7, base_sequence=1) == error
     assert short.scrape("millstream_disk_rejected_topics") == 1
     assert not short.app.registration.disk_refuses()
     assert follower.replica("flood").log.end_offset == leader.replica("flood").log.end_offset
@@ -136,3 +140,13 @@ async def test_a_leader_checks_a_request_to_delete_records(
     )
     with pytest.raises(ServiceError):
         await DiskServicer(node.app.replicas, node.app.offsets).delete_oldest(request, None)
+
+
+async def test_the_limit_deletes_nothing_if_sealing_frees_enough(start_broker, metadata):
+    metadata.image = replace(metadata.image, metadata_version=SEALING_VERSION)
+    node = await start_broker(config=config(disk_bytes_max=MB, seal_ms=100))
+    await create(node, "logs")
+    assert not await write(node, "logs", 5, size=900_000)
+    await until_sealed(node.replica("logs").log)
+    assert used(node) < MB
+    assert node.replica("logs").log.start_offset == 0

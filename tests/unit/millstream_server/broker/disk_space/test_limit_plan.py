@@ -7,6 +7,7 @@ from millstream_server.broker.disk_space.limit_plan import (
     largest_topics,
     limit_bytes,
     plan_deletions,
+    size_once_sealed,
 )
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.retention import LogPart
@@ -50,3 +51,9 @@ def test_sealing_gets_time_for_as_long_as_it_shrinks_the_logs():
     assert not any(excess.is_lasting(9000 + second, 1000 * second) for second in range(20))
     assert not any(excess.is_lasting(9000 - second, 1000 * second) for second in range(20, 600))
     assert any(excess.is_lasting(8400, 1000 * second) for second in range(600, 640))
+
+
+def test_little_is_expected_from_sealing_a_log_that_has_not_compressed_so_far():
+    size = 10**8
+    assert size_once_sealed(size, size, (100, 3000)) < 0.1 * size
+    assert size_once_sealed(size, size, (10**7, 10**7)) > 0.7 * size
