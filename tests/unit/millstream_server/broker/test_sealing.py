@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.maintenance.sealing import scheduler
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.sealed.jobs import Job, Result, RewriteJob, SealedSource
@@ -111,6 +112,15 @@ async def test_existing_segments_are_sealed_once_the_upgrade_is_final(node: Brok
     assert (log.segment_count, log.sealer.has_sealed) == (3, False)
     set_version(node.metadata, SEALING_VERSION)
     await until_sealed(log)
+
+
+async def test_idle_logs_take_turns_in_being_checked(
+    node: BrokerNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scheduler, "_CHECKED_PER_PASS", 2)
+    for _ in range(2):
+        for log in [await write(node, f"logs.{number}") for number in range(5)]:
+            await until_sealed(log)
 
 
 async def test_a_hanging_worker_delays_neither_producers_nor_the_shutdown(node: BrokerNode) -> None:

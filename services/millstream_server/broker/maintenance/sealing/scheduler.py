@@ -39,8 +39,10 @@ from millstream_server.storage.model.seal_plan import RewriteKind, SealPolicy
 
 _log = structlog.get_logger()
 _INTERVAL_MS_MAX = 1_000
-# The most logs that one pass inspects although they are idle. They take turns.
-_IDLE_LOGS_PER_PASS = 200
+# One pass checks this many idle logs for changes, so its cost does not grow with their number. It
+# also inspects some unchanged ones, in which a merge or a refresh may have become due.
+_CHECKED_PER_PASS = 1_000
+_UNCHANGED_PER_PASS = 100
 # The number of logs after which a pass lets other tasks run.
 _LOGS_PER_STEP = 250
 
@@ -85,7 +87,10 @@ class Sealing:
         self._to_roll: dict[LogKey, None] = {}
         self._to_rewrite = RewriteQueue()
         self._found_work = asyncio.Event()
-        self._passes = 0
+        # The logs of the latest pass, and the replicas that the current round has yet to check.
+        self._inspected: list[_Watched] = []
+        self._round: list[Replica] = []
+        self._rounds = 0
 
     # Finding work
 
@@ -100,7 +105,7 @@ class Sealing:
     async def _inspect_all(self) -> None:
         clock = self._context.clock
         size_bytes, age_ms, failure, wall_ms = 0, 0, "", clock.wall_ms()
-        for count, watched in enumerate(await self._due_for_inspection(), start=1):
+        for count, watched in enumerate(self._due_for_inspection(), start=1):
             unsealed_bytes, appended_ms = self._inspect(watched)
             size_bytes += unsealed_bytes
             if appended_ms is not None:
@@ -112,25 +117,31 @@ class Sealing:
         if self._to_plan or self._to_roll:
             self._found_work.set()
 
-    async def _due_for_inspection(self) -> list[_Watched]:
-        self._passes += 1
-        turns = 1 + len(self._replicas.by_key) // _IDLE_LOGS_PER_PASS
-        current, due = {}, []
-        for count, replica in enumerate(list(self._replicas.by_key.values()), start=1):
-            if not count % (4 * _LOGS_PER_STEP):
-                await asyncio.sleep(0)
+    def _due_for_inspection(self) -> list[_Watched]:
+        """Return the busy logs, and some of the others, which take turns."""
+        by_key = self._replicas.by_key
+        if not self._round:
+            self._round = list(by_key.values())
+            self._rounds += 1
+            self._watched = {key: known for key, known in self._watched.items() if key in by_key}
+        some, self._round = self._round[:_CHECKED_PER_PASS], self._round[_CHECKED_PER_PASS:]
+        turns = 1 + len(some) // _UNCHANGED_PER_PASS
+        due = {watched: None for watched in self._inspected if watched.idle_at is None}
+        for number, replica in enumerate(some, start=self._rounds):
             log = replica.log
-            if not (replica.settings.sealing or log.sealer.has_sealed) or log.failure:
-                continue
-            watched = self._watched.get(log.key)
-            if watched is None or watched.replica is not replica:
-                watched = _Watched(replica)
-            current[log.key] = watched
-            has_turn = not (count + self._passes) % turns
-            if has_turn or watched.idle_at != (log.start_offset, log.written_end_offset):
-                due.append(watched)
-        self._watched = current
-        return due
+            if replica.settings.sealing or log.sealer.has_sealed:
+                watched = self._watched.get(log.key)
+                if watched is None or watched.replica is not replica:
+                    watched = self._watched[log.key] = _Watched(replica)
+                has_changed = watched.idle_at != (log.start_offset, log.written_end_offset)
+                if has_changed or not number % turns:
+                    due[watched] = None
+        self._inspected = list(filter(self._is_current, due))
+        return self._inspected
+
+    def _is_current(self, watched: _Watched) -> bool:
+        log = watched.replica.log
+        return log.failure is None and self._replicas.by_key.get(log.key) is watched.replica
 
     def _inspect(self, watched: _Watched) -> tuple[int, int | None]:
         """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
@@ -214,9 +225,7 @@ class Sealing:
 
     def _find(self, key: LogKey) -> _Watched | None:
         watched = self._watched.get(key)
-        if watched is None or watched.replica is not self._replicas.by_key.get(key):
-            return None
-        return watched if watched.replica.online else None
+        return watched if watched and self._is_current(watched) and watched.replica.online else None
 
     async def _enqueue(self, key: LogKey) -> None:
         if (watched := self._find(key)) and (plan := await self._plan(watched)):
