@@ -8,11 +8,13 @@ from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_server.broker.maintenance.writer_jobs import run_on_writer
 from millstream_server.logs.queries import leaders
 from millstream_server.logs.queries.worker import run_task
 from millstream_server.logs.queries.workers import Workers
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.storage import make_batch
 from tests.sealing import until_sealed
 from tests.unit.millstream_server.logs.queries.test_service import lines, publish, search, values_of
 from tests.waiting import LIMIT_S, until
@@ -98,6 +100,24 @@ async def test_a_trim_during_a_scan_loses_only_the_deleted_records(start, worker
     assert values_of(hits) == VALUES[deleted:]
     assert f"offsets 0 to {deleted - 1} were deleted" in last.progress.failures[0].message
     assert node.replica("logs").log.failure is None
+
+
+async def test_truncated_rows_are_not_found_while_they_await_a_rewrite(start, monkeypatch):
+    node = await start()
+    log = node.replica("logs").log
+    for _ in range(3):
+        await add_segment(node)
+    await until(lambda: len(segments(node)) == 1)
+    monkeypatch.setattr(log.sealer, "plan", lambda *_: None)
+    await run_on_writer(node.app.writer, log, lambda: log.truncate_to(len(VALUES)))
+    # Restore the log end offset without the leader, which expects no truncation.
+    newer = [b"another request"] * (3 * len(VALUES))
+    staged = log.stage([make_batch(newer, timestamp_ms=NOW_MS + 100)], log.epochs.latest, NOW_MS)
+    node.app.writer.submit(log, staged, lambda *_: None)
+    await until(lambda: not log.in_flight)
+    hits, _ = await search(node, query="request")
+    assert segments(node)[0].is_truncated
+    assert values_of(hits) == VALUES + newer
 
 
 def zero_the_start(path):
