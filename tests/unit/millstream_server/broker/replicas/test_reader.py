@@ -39,6 +39,9 @@ ALLOWED_FUNCTIONS = {
     "kafka/partitions/fetching.py": {"_set_offsets"},
     "broker/monitoring/own_usage.py": {"_describe"},
     "broker/monitoring/topic_usage.py": {"_usage", "_describe_partition"},
+    # The disk limit deletes only committed records.
+    "broker/disk_space/limit.py": {"_plan"},
+    "broker/disk_space/servicer.py": {"delete_oldest"},
 }
 
 
