@@ -5,13 +5,13 @@ The checks do not rely on production code to report its own violations.
 """
 
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 from typing import Any
 
 from millstream.record import CorruptBatchError
 from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.model.producers import AppendedBatch, ProducerTable
 from tests.checker.history import History
 from tests.simulation.world.logs_on_disk import LogKey, LogScan, StoredBatch
 from tests.simulation.world.nodes import BrokerMachine
@@ -318,8 +318,15 @@ class Invariants:
             raise Violation("corrupt-batch", f"{where}: {error}") from None
         if generation != scan.generation:
             self.truncations += generation >= 0
+        if len(new) == len(scan.batches):
             self._compared[name, key] = 0
-        for batch in new:
+        deleted_below = self.start_offsets.get((replica.state.topic, key[1]), 0)
+
+        def is_whole(batch: StoredBatch) -> bool:
+            """False if a trim has removed the batch's first records."""
+            return not batch.has_gaps or batch.base_offset >= deleted_below
+
+        for batch in filter(is_whole, new):
             twin = self._matching.setdefault((key, batch.base_offset, batch.leader_epoch), batch)
             # This holds even if records were lost, because an epoch has only one leader.
             if twin != batch:
@@ -340,7 +347,7 @@ class Invariants:
             batch = scan.batches[done]
             if batch.next_offset > replica.state.high_watermark:
                 break
-            known = committed.setdefault(batch.base_offset, batch)
+            known = committed.setdefault(batch.base_offset, batch) if is_whole(batch) else batch
             if known != batch:
                 raise Violation("committed-changed", f"{where}: {known} became {batch}")
             done += 1
@@ -402,6 +409,20 @@ def _agree(stored: ProducerTable, known: ProducerTable, start_offset: int) -> bo
         other = known.get(producer_id)
         if other is None or other.epoch != state.epoch:
             return False
-        if state.batches and other.batches[-len(state.batches) :] != state.batches:
-            return False
+        pairs = zip_longest(reversed(state.batches), other.batches[::-1][: len(state.batches)])
+        for batch, remembered in pairs:
+            if batch == remembered:
+                continue
+            if remembered is None or not _is_rest_of(batch, remembered, start_offset):
+                return False
+            break
     return True
+
+
+def _is_rest_of(batch: AppendedBatch, whole: AppendedBatch, start_offset: int) -> bool:
+    """Return True if a trim has divided a Kafka batch, and ``batch`` is its second part."""
+    ends_alike = (batch.last_sequence, batch.last_offset) == (
+        whole.last_sequence,
+        whole.last_offset,
+    )
+    return ends_alike and whole.base_offset < batch.base_offset <= start_offset

@@ -26,6 +26,8 @@ class StoredBatch:
     producer_id: int
     producer_epoch: int
     base_sequence: int
+    # True if some of its offsets have no record, as after a trim.
+    has_gaps: bool
 
     @classmethod
     def of(cls, header: BatchHeader) -> "StoredBatch":
@@ -39,6 +41,7 @@ class StoredBatch:
             header.producer_id,
             header.producer_epoch,
             header.base_sequence,
+            header.record_count <= header.last_offset_delta and not header.is_control,
         )
 
 
@@ -54,8 +57,14 @@ class LogScan:
     _end_offset: int = 0
 
     def take(self, disk: MemoryFiles, log: Any) -> list[StoredBatch]:
-        """Return the batches that were written since the previous call."""
-        if log.generation != self.generation or log.written_end_offset < self._end_offset:
+        """Return the batches that were written since the previous call. The scan begins again if
+        the log was truncated, or if the file at its position was trimmed or deleted."""
+        is_gone = self._file and f"{log.path}/{self._file}" not in disk.paths()
+        if (
+            is_gone
+            or log.generation != self.generation
+            or log.written_end_offset < self._end_offset
+        ):
             self.__init__(generation=log.generation)  # type: ignore[misc]
         if log.written_end_offset == self._end_offset:
             return []
