@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from math import ceil
 
 import numpy as np
+import pyarrow as pa
 import stringzilla
 
 from millstream_server.logs.index.decoding import BOUNDARY, UncertainTextError, decoded_texts
@@ -42,8 +43,24 @@ def build_bitmap(texts: Iterable[bytes | None]) -> Bitmap:
         others = BOUNDARY.join([text for text in present if not text.isascii()])
         has_disguises |= any(stringzilla.contains(others, each.encode()) for each in FOLDS_TO_ASCII)
         data = BOUNDARY.join([*filter(bytes.isascii, present), folded(others)])
-    windows = distinct_windows(BOUNDARY.join([data, *map(folded, decoded)]))
+    windows = distinct_windows(BOUNDARY.join([_without_repetitions(data), *map(folded, decoded)]))
     return Bitmap(_bits_for(windows, text_bytes), has_disguises)
+
+
+def _without_repetitions(data: bytes) -> bytes:
+    """Return a shorter text with the same windows. No window has a quote, so the data can be
+    divided at the end of each JSON key. Most of these parts occur in many lines."""
+    codes = np.frombuffer(data, np.uint8)
+    is_cut = codes[:-1] == ord('"')
+    is_cut &= codes[1:] == ord(":")
+    if not len(cuts := np.flatnonzero(is_cut)):
+        return data
+    bounds = np.concatenate([[0], cuts, [len(data)]])
+    buffers = [None, pa.py_buffer(bounds), pa.py_buffer(data)]
+    parts = pa.Array.from_buffers(pa.large_binary(), len(bounds) - 1, buffers).unique()
+    # Only the first part begins without a quote, and it remains the first.
+    _, ends, joined = parts.buffers()
+    return bytes(joined[: np.frombuffer(ends, np.int64)[len(parts)]])
 
 
 def _bits_for(windows: Windows, text_bytes: int) -> bytes:
