@@ -11,7 +11,6 @@ from itertools import chain, pairwise
 
 from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import frame
-from millstream_server.logs.columns.arrow import stored_names
 from millstream_server.logs.columns.schema import Column, merged_columns
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.sealing.derived import field_columns, read_index
@@ -184,16 +183,14 @@ class _Rewrite:
 
     def _copy_rows(self, source: SealedSource, sealed: SealedFile, offsets: range) -> None:
         columns = field_columns(sealed)
-        derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
         (bitmaps, summaries), _ = read_index(self._files, source.paths.index, sealed)
         for number in sealed.groups_in(offsets.start, offsets.stop) if offsets else ():
             group = sealed.groups[number]
             is_whole = group.first_offset in offsets and group.next_offset <= offsets.stop
             if is_whole and is_full(group.size_bytes, self._job.group_bytes):
-                rows = sealed.read(number, [*schema.RECORDS.names, *derived])
                 bitmap = bitmaps[number] if bitmaps else None
                 summary = summaries[number] if summaries else None
-                self._rows.add_group(rows, Reusable(columns, bitmap, summary))
+                self._rows.add_group(sealed, number, Reusable(columns, bitmap, summary))
             else:
                 rows = sealed.read(number, schema.RECORDS.names)
                 self._rows.add(between(rows, offsets.start, offsets.stop))

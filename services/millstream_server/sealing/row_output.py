@@ -15,7 +15,7 @@ from millstream_server.logs.columns.arrow import (
 )
 from millstream_server.logs.columns.choice import choose_columns
 from millstream_server.logs.columns.extraction import Lines, extract
-from millstream_server.logs.columns.nanos import nanos_column
+from millstream_server.logs.columns.nanos import NanosColumn
 from millstream_server.logs.columns.schema import Column
 from millstream_server.logs.columns.summaries import summarize_counts, summarize_values
 from millstream_server.logs.columns.table import FieldTable
@@ -65,14 +65,22 @@ class RowOutput:
         for group in self._grouper.add({name: rows[name] for name in schema.RECORDS.names}):
             self._write(group, Reusable())
 
-    def add_group(self, rows: Rows, reusable: Reusable) -> None:
+    def add_group(self, source: SealedFile, number: int, reusable: Reusable) -> None:
         """Add a full row group. It stays as it is, unless that would leave a small one before."""
         pending_bytes = self._grouper.pending_bytes
         if pending_bytes and not is_full(pending_bytes, self._group_bytes):
-            self.add(rows)
+            self.add(source.read(number, schema.RECORDS.names))
+            return
+        self._flush()
+        columns, bitmap, summaries = reusable
+        has_same_columns = columns is not None and columns == self._columns
+        if bitmap and summaries and has_same_columns and self._open().can_copy(source):
+            self._bitmaps.append(bitmap)
+            self._summaries.append(summaries)
+            self._open().copy(source, number)
         else:
-            self._flush()
-            self._write(rows, reusable)
+            derived = [] if columns is None else [schema.NANOS, *stored_names(columns)]
+            self._write(source.read(number, [*schema.RECORDS.names, *derived]), reusable)
 
     def finish(self, undecodable: Sequence[Undecodable]) -> SealedFile:
         """Complete and sync both files. Raises CorruptFileError if the rows do not read back."""
@@ -120,9 +128,10 @@ def _derive(
         return Summaries(summarize_values(table), summarize_counts(table, sort_ms))
 
     if reusable.columns is None:
-        table = extract([column.field for column in columns], lines())
+        nanos = NanosColumn(lines().values, sort_ms)
+        table = extract([column.field for column in columns], lines(), on_plain_json=nanos.add)
         derived = dict(zip(names, to_arrow(columns, table), strict=True))
-        derived[schema.NANOS] = number_array(nanos_column(lines().values, sort_ms), pa.int32())
+        derived[schema.NANOS] = number_array(nanos.finish(), pa.int32())
         return derived, summarize(table)
     arrays = converted(reusable.columns, pa.table(rows), columns, lines)
     derived = dict(zip(names, arrays, strict=True))

@@ -34,7 +34,7 @@ def verify(job: VerifyJob, files: Files) -> Verified:
                 and group > job.first_group
             ):
                 return Verified(read_bytes, group, needs_refresh)
-            read_bytes += sealed.verify_group(group)
+            read_bytes += len(sealed.read_encoded(group))
     return Verified(read_bytes, None, needs_refresh)
 
 

@@ -7,12 +7,13 @@ aliases, wrappers and headers thus remain in the parser alone.
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Sequence
-from itertools import repeat
+from itertools import count
 from typing import Any, NamedTuple
 
 import numpy as np
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
+from millstream_server.logs.columns.shapes.objects import Objects
 from millstream_server.logs.columns.shapes.plain_json import plain_objects
 from millstream_server.logs.columns.shapes.shape import Shape, shapes_of
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers
@@ -45,28 +46,44 @@ class Lines(NamedTuple):
         return Line("", None, self.values[row], self.headers[row] if self.headers else ())
 
 
-def extract(fields: Sequence[str], lines: Lines, *, only_plain_json: bool = False) -> FieldTable:
+def extract(
+    fields: Sequence[str],
+    lines: Lines,
+    *,
+    only_plain_json: bool = False,
+    on_plain_json: Callable[[Integers, Objects], None] | None = None,
+) -> FieldTable:
     """Return a column for each of these fields that can have one. With
-    ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells."""
+    ``only_plain_json``, the lines that cannot be decoded in bulk get irregular cells.
+    ``on_plain_json`` receives the rows and the objects of the lines that can."""
     row_count = len(lines.values)
     names = [name for name in dict.fromkeys(fields) if name.count(".") < _DEPTH_MAX]
     wanted = [field for field in map(Field, names) if field.is_only_found_by_name]
     header_codes, header_lists = _distinct_headers(lines)
     builders = [_ColumnBuilder(field, header_codes, header_lists) for field in wanted]
-    block_count = max(1, row_count // _BLOCK_LINES) if wanted else 0
-    for block in range(block_count):
-        start, end = row_count * block // block_count, row_count * (block + 1) // block_count
-        values = [value or b"" for value in lines.values[start:end]]
+    others = []
+    for rows in _blocks(np.arange(row_count if wanted else 0)):
+        values = [value or b"" for value in lines.values[rows[0] : rows[-1] + 1]]
         objects, plain = plain_objects(wanted, values)
-        shapes = [Shape(None, start + plain, [objects])] if len(plain) else []
-        parsed = _ParsedLines(lines)
-        if not only_plain_json:
-            others = np.delete(np.arange(start, end), plain).tolist()
-            shapes += shapes_of({row: parsed[row] for row in others if not lines.is_huge(row)})
-        for shape in shapes:
+        if len(plain):
+            shape, parsed = Shape(None, rows[plain], [objects]), _ParsedLines(lines)
             for builder in builders:
                 builder.add(shape, parsed.__getitem__)
+            if on_plain_json:
+                on_plain_json(shape.rows, objects)
+            del objects, shape  # The next block reuses their memory while it is in the cache.
+        if not only_plain_json:
+            others += [row for row in np.delete(rows, plain).tolist() if not lines.is_huge(row)]
+    for rows in _blocks(np.array(others)):
+        block = {row: lines.line(row) for row in rows.tolist()}
+        for shape in shapes_of(block):
+            for builder in builders:
+                builder.add(shape, block.__getitem__)
     return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
+
+
+def _blocks(rows: Integers) -> list[Integers]:
+    return np.array_split(rows, len(rows) // _BLOCK_LINES or 1) if len(rows) else []
 
 
 def _distinct_headers(lines: Lines) -> tuple[Integers, list[Headers]]:
@@ -93,7 +110,10 @@ class _Results:
     """The parser's results for lines with the same formats, and inputs of the same origins."""
 
     def __init__(self) -> None:
-        self.codes: dict[Hashable, int] = {}
+        #: Numbers the distinct inputs in the order of their first lookup.
+        self.numbers: dict[Hashable, int] = defaultdict(count().__next__)
+        #: The code of the cell for each of these numbers.
+        self.codes = np.empty(0, np.int32)
         #: Inputs, with ``...`` in place of their only value, for which the cell is that value.
         self.verbatim: set[Hashable] = set()
 
@@ -128,25 +148,26 @@ class _ColumnBuilder:
         # Without any inputs, the first line stands for all.
         columns = columns or [[None]]
         keys = columns[0] if len(columns) == 1 else list(zip(*columns, strict=True))
-        known, distinct = results.codes, self._distinct
-        codes = np.fromiter(map(known.get, keys, repeat(-1)), np.int32, len(keys))
-        if unknown := np.flatnonzero(codes < 0).tolist():
-            new_keys = list(map(keys.__getitem__, unknown))
-            examples = dict(zip(new_keys, unknown, strict=True))
-            if ... in results.verbatim:  # Most new values are numbers, which need few checks.
-                for number in [key for key in examples if type(key) is int and abs(key) < 1 << 64]:
-                    known[number] = distinct.setdefault(str(number), len(distinct))
-                    del examples[number]
-            for key, index in examples.items():
+        numbers = np.fromiter(map(results.numbers.__getitem__, keys), np.intp, len(keys))
+        if (known := len(results.codes)) < len(results.numbers):
+            examples = np.empty(len(results.numbers), np.intp)
+            examples[numbers] = np.arange(len(keys))
+            verbatim, distinct, codes = results.verbatim, self._distinct, []
+            for index in examples[known:].tolist():
+                key = keys[index]
+                # Most new values are numbers, which need few checks.
+                if type(key) is int and abs(key) < 1 << 64 and ... in verbatim:
+                    codes.append(distinct.setdefault(str(key), len(distinct)))
+                    continue
                 text, pattern = self._only_value(key, len(columns))
                 cell: Cell = text
-                if text is None or pattern not in results.verbatim:
+                if text is None or pattern not in verbatim:
                     cell = cell_of(self.field, line_at(int(rows[index])))
                     if text is not None and cell == text:
-                        results.verbatim.add(pattern)
-                known[key] = distinct.setdefault(cell, len(distinct))
-            codes[unknown] = list(map(known.__getitem__, new_keys))
-        self._codes[rows] = codes
+                        verbatim.add(pattern)
+                codes.append(distinct.setdefault(cell, len(distinct)))
+            results.codes = np.append(results.codes, codes)
+        self._codes[rows] = results.codes.take(numbers)
 
     def _only_value(self, key: Any, input_count: int) -> tuple[str | None, Hashable]:
         """Return the only value among a line's inputs, if the parser treats it like any other

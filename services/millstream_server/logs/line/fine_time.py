@@ -35,4 +35,4 @@ def digits_of(timestamp_ms: int) -> str:
 @cache
 def finer_digits(milliseconds: int) -> re.Pattern[bytes]:
     """Return a pattern that every line with a finer time in this part of a second contains."""
-    return re.compile(digits_of(milliseconds).encode() + rb"\.?[0-9]")
+    return re.compile(digits_of(milliseconds).encode() + rb"[.0]{0,6}[1-9]")

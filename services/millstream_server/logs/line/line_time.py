@@ -17,16 +17,17 @@ from millstream_server.logs.line.formats.times import (
 )
 from millstream_server.logs.line.layers import layers_from, recognize
 
-_KEYS = ("time", *ALIASES["time"])
+#: The first of these members that has a valid time applies.
+TIME_KEYS = ("time", *ALIASES["time"])
 _Times = msgspec.defstruct(
     "_Times",
     [
         (f"key{index}", Any, msgspec.field(default=None, name=key))
-        for index, key in enumerate(_KEYS)
+        for index, key in enumerate(TIME_KEYS)
     ],
 )
 _decode_times = msgspec.json.Decoder(_Times, float_hook=str).decode
-_NAMED = rf'(?:{"|".join(_KEYS)}|t)="?'
+_NAMED = rf'(?:{"|".join(TIME_KEYS)}|t)="?'
 # The usual texts before a time: those of syslog, klog, Redis, access logs and logfmt.
 _BEFORE_TIME = re.compile(rf"\[|<\d++>(?:1 )?|[DIWEF]|\d++:[MSCX] |\S++ - \S++ \[|{_NAMED}")
 _LATER_PAIR = re.compile(rf" {_NAMED}")
@@ -86,7 +87,7 @@ def _time_in_layers(
     text: str, zone: tzinfo, reference_ns: int | None, day_first: bool
 ) -> int | None:
     for layer in layers_from(recognize(text)):
-        for value in filter(None, map(layer.fields.get, _KEYS)):
+        for value in filter(None, map(layer.fields.get, TIME_KEYS)):
             first = value[0] if type(value) is Repeated else value
             if isinstance(first, str | int) and (
                 time_ns := parse_time_ns(str(first), zone, reference_ns, day_first)

@@ -3,6 +3,7 @@
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from functools import cached_property
 from io import RawIOBase
 from itertools import accumulate
 from operator import attrgetter
@@ -12,7 +13,9 @@ import google_crc32c
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from millstream_server.sealing.parquet.footer import group_entries
 from millstream_server.sealing.parquet.layout import STORED, from_stored, stored_names
+from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.sealed.manifest import (
     CHUNK,
@@ -108,6 +111,16 @@ class SealedFile:
         """Parquet's key-value metadata."""
         return self._footer().metadata
 
+    @cached_property
+    def stored_schema(self) -> pa.Schema:
+        """The columns of the file. Another release may have written other record columns."""
+        return self._footer().parquet.metadata.schema.to_arrow_schema()
+
+    @cached_property
+    def group_entries(self) -> list[Struct]:
+        """The footer's entry for each row group."""
+        return group_entries(read_tail(self._file, self._trailer)[1])
+
     def groups_in(self, start_offset: int, end_offset: int) -> range:
         """Return the numbers of the row groups that overlap a range of offsets."""
         first = bisect_right(self.groups, start_offset, key=attrgetter("next_offset"))
@@ -147,10 +160,10 @@ class SealedFile:
         if self._file.read(0, len(MAGIC)) != MAGIC:
             raise CorruptFileError("the file does not begin like a Parquet file")
 
-    def verify_group(self, group: int) -> int:
-        """Check all bytes of a row group, and return their number."""
+    def read_encoded(self, group: int) -> bytes:
+        """Verify and return all bytes of a row group."""
         leaves = range(len(self.groups[group].chunks) // CHUNK.size)
-        return sum(map(len, self._chunks(group, leaves).values()))
+        return b"".join(self._chunks(group, leaves).values())
 
     def _footer(self) -> _Footer:
         """Parse the footer on demand, because the index lets most searches skip most files."""

@@ -10,8 +10,10 @@ import pyarrow.parquet as pq
 from msgspec.structs import replace
 
 from millstream_server.sealing.files.job_files import Target
+from millstream_server.sealing.parquet.footer import group_entries, with_groups
 from millstream_server.sealing.parquet.layout import STORED, to_stored
 from millstream_server.sealing.parquet.reader import SealedFile
+from millstream_server.sealing.parquet.thrift import Struct
 from millstream_server.sealing.rows import schema
 from millstream_server.sealing.rows.buffers import flags_of, headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.groups import record_sizes
@@ -68,13 +70,16 @@ class SealedFileWriter:
         version = {b"millstream.format_version": b"%d" % FORMAT_VERSION}
         self._writer.add_key_value_metadata({**version, **metadata})
         self._groups: list[RowGroup] = []
-        self._fingerprints: list[int] = []
+        # By number: the fingerprints of the written row groups, and the entries of the copied ones.
+        self._fingerprints: dict[int, int] = {}
+        self._copied: dict[int, Struct] = {}
         target.write(self._take())
 
     def write(self, rows: Rows) -> None:
         """Write a row group. It needs the record columns, the nanoseconds and the field columns."""
         stored, used = to_stored(rows)
         offsets, sort_ms = numbers_of(rows[schema.OFFSET]), numbers_of(rows[schema.SORT_TIME])
+        self._fingerprints[len(self._groups)] = _fingerprint(rows)
         self._groups.append(
             RowGroup(
                 first_offset=int(offsets[0]),
@@ -86,24 +91,43 @@ class SealedFileWriter:
                 used_columns=used,
             )
         )
-        self._fingerprints.append(_fingerprint(rows))
         columns = [stored[name] for name in self._schema.names]
         self._writer.write_table(pa.Table.from_arrays(columns, schema=self._schema), len(offsets))
         self._target.write(self._take())
+
+    def can_copy(self, source: SealedFile) -> bool:
+        """True if another file has the same columns."""
+        return bool(source.stored_schema.equals(self._schema))
+
+    def copy(self, source: SealedFile, number: int) -> None:
+        """Copy a row group without decoding it. Raises the errors of reading the source."""
+        self._target.write(source.read_encoded(number))
+        self._copied[len(self._groups)] = source.group_entries[number]
+        self._groups.append(source.groups[number])
 
     def finish(self, undecodable: Sequence[Undecodable], parser_version: int) -> SealedFile:
         """Complete the file, and decode its records again, because it will be their only copy.
         Raises CorruptFileError if they differ."""
         self._writer.close()
         footer = self._take()
+        if self._copied:
+            entries = group_entries(footer)
+            for number, entry in self._copied.items():
+                entries.insert(number, entry)
+            footer = with_groups(footer, entries)
         self._target.flush()
         groups = self._with_checksums(pq.read_metadata(pa.BufferReader(MAGIC + footer)))
         manifest = Manifest(tuple(groups), tuple(undecodable), parser_version)
         self._target.write(encode_tail(manifest, footer))
         self._target.finish()
         sealed = SealedFile(self._target)
-        for number, fingerprint in enumerate(self._fingerprints):
-            if _fingerprint(sealed.read(number, schema.RECORDS.names)) != fingerprint:
+        for number, group in enumerate(self._groups):
+            rows = sealed.read(number, schema.RECORDS.names)
+            if (
+                sealed.groups[number].chunks != group.chunks
+                if number in self._copied
+                else _fingerprint(rows) != self._fingerprints[number]
+            ):
                 raise CorruptFileError(f"row group {number} does not have the written records")
         return sealed
 
@@ -123,7 +147,10 @@ class SealedFileWriter:
         for number, group in enumerate(self._groups):
             start, chunks, columns = position, [], metadata.row_group(number)
             for leaf in range(columns.num_columns):
-                length = columns.column(leaf).total_compressed_size
+                column = columns.column(leaf)
+                if (column.dictionary_page_offset or column.data_page_offset) != position:
+                    raise CorruptFileError("the footer has a wrong position for a column chunk")
+                length = column.total_compressed_size
                 chunk = read_exactly(self._target, position, length)
                 chunks.append(CHUNK.pack(length, google_crc32c.value(chunk)))
                 position += length
@@ -140,7 +167,7 @@ def _fingerprint(rows: Rows) -> int:
     return checksum
 
 
-def _content(column: pa.Array) -> Iterator[bytes]:
+def _content(column: pa.Array) -> Iterator[bytes | memoryview]:
     """Yield bytes that depend on the values of a column, but not on its layout in memory."""
     if pa.types.is_list(column.type):
         bounds = headers_of(column).bounds
@@ -150,7 +177,7 @@ def _content(column: pa.Array) -> Iterator[bytes]:
     elif pa.types.is_binary(column.type):
         bounds, data, is_null = strings_of(column)
         yield np.diff(bounds).tobytes()
-        yield data[bounds[0] : bounds[-1]].tobytes()
+        yield data[bounds[0] : bounds[-1]]
         yield b"" if is_null is None else is_null.tobytes()
     else:
         yield (flags_of if pa.types.is_boolean(column.type) else numbers_of)(column).tobytes()

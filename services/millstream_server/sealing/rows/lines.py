@@ -1,15 +1,19 @@
 """Converts rows to the Python objects that the line parser and the search index take."""
 
+import struct
+from functools import cache
 from io import BytesIO
-from itertools import pairwise
 
 import numpy as np
 import pyarrow as pa
 
-from millstream_server.logs.columns.extraction import Lines
+from millstream_server.logs.columns.extraction import Headers, Lines
 from millstream_server.sealing.rows import schema
-from millstream_server.sealing.rows.buffers import headers_of, strings_of
+from millstream_server.sealing.rows.buffers import headers_of, numbers_of, strings_of
 from millstream_server.sealing.rows.schema import Rows
+
+# The dictionary indexes of a header's name and value.
+_CODES = struct.Struct("ii")
 
 
 def lines_of(rows: Rows) -> Lines:
@@ -17,11 +21,19 @@ def lines_of(rows: Rows) -> Lines:
     values, items = _listed(rows[schema.VALUE]), rows[schema.HEADERS].values
     if not len(items):
         return Lines(values, None)
-    raw_names = _listed(items.field(0))
-    names = {raw: (raw or b"").decode("utf-8", "replace") for raw in set(raw_names)}
-    pairs = tuple(zip(map(names.__getitem__, raw_names), _listed(items.field(1)), strict=True))
-    bounds = headers_of(rows[schema.HEADERS]).bounds.tolist()
-    return Lines(values, [pairs[start:end] for start, end in pairwise(bounds)])
+    names, contents = (each.dictionary_encode(null_encoding="encode") for each in items.flatten())
+    texts = [(raw or b"").decode("utf-8", "replace") for raw in _listed(names.dictionary)]
+    distinct = _listed(contents.dictionary)
+
+    @cache  # The lines of one source usually have the same headers.
+    def headers_for(codes: bytes) -> Headers:
+        return tuple([(texts[name], distinct[value]) for name, value in _CODES.iter_unpack(codes)])
+
+    bounds = headers_of(rows[schema.HEADERS]).bounds
+    codes = np.column_stack([numbers_of(names.indices), numbers_of(contents.indices)])
+    read = BytesIO(codes[bounds[0] :].tobytes()).read
+    row_codes = map(read, (_CODES.size * np.diff(bounds)).tolist())
+    return Lines(values, list(map(headers_for, row_codes)))
 
 
 def texts_beside_values(rows: Rows) -> list[bytes | None]:

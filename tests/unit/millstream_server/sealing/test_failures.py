@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import astuple
 
 from millstream_server.sealing.files import job_files
-from millstream_server.sealing.parquet import writer
+from millstream_server.sealing.parquet import footer, writer
 from millstream_server.sealing.parquet.layout import to_stored
 from millstream_server.sealing.parquet.reader import ReadCache
 from millstream_server.storage.sealed import manifest
@@ -121,6 +121,23 @@ def test_a_rewrite_fails_if_its_records_do_not_read_back(monkeypatch):
     job = disk.job(disk.plain(BATCHES))
     assert failure(disk.run(job)) == (FailureKind.BAD_OUTPUT, job.target.parquet)
     assert disk.files.paths() == [job.sources[0].path]
+
+
+def test_a_merge_never_copies_a_corrupt_row_group():
+    disk = Disk(group_bytes=32)
+    source = disk.seal(BATCHES[1:])
+    group_bytes = len(disk.open(source).read_encoded(0))
+    for position in range(len(manifest.MAGIC), group_bytes, 37):
+        source = disk.seal(BATCHES[1:])
+        disk.files.rot(source.paths.parquet, position, 1, cached=False)
+        assert failure(disk.run(disk.job(source))) == (FailureKind.CORRUPT, source.paths.parquet)
+
+
+def test_a_merge_fails_if_its_footer_misplaces_a_copied_row_group(monkeypatch):
+    disk = Disk(group_bytes=32)
+    job = disk.job(*map(disk.rewrite, disk.divided(BATCHES, [1])))
+    monkeypatch.setattr(footer, "_DATA_PAGE_POSITION", 0)
+    assert failure(disk.run(job)) == (FailureKind.BAD_OUTPUT, job.target.parquet)
 
 
 def test_the_cache_serves_neither_a_replaced_nor_a_deleted_file():

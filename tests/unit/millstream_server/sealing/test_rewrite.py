@@ -13,6 +13,7 @@ from millstream.record.batch import ATTRIBUTE_KAFKA, ATTRIBUTE_TRANSACTIONAL
 from millstream.record.compression import ZSTD
 from millstream.record.wire import RawRecords
 from millstream_server.sealing import row_output
+from millstream_server.sealing.parquet.writer import SealedFileWriter
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.aborted_batches import AbortedBatches
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
@@ -237,6 +238,19 @@ def test_a_merge_does_not_parse_full_row_groups_again(monkeypatch):
     monkeypatch.delattr(row_output, "lines_of")
     merged, names = disk.rewrite(*parts), ["level", "status", "nanos", "value"]
     assert disk.rows(merged, names) == disk.rows(parts[0], names) + disk.rows(parts[1], names)
+
+
+def test_copying_row_groups_gives_the_same_files_as_writing_them_again(monkeypatch):
+    disk, batches = Disk(group_bytes=20_000), Batches()
+    for line_count in (4200, 9, 840, 420, 9):
+        batches.add(log_lines(line_count))
+    parts = [disk.rewrite(part) for part in disk.divided(batches, [1, 2, 3, 4])]
+    copies, copy = [], SealedFileWriter.copy
+    monkeypatch.setattr(SealedFileWriter, "copy", lambda *args: copies.append(copy(*args)))
+    merged = disk.rewrite(*parts)
+    assert 15 < len(copies) < len(disk.open(merged).groups)
+    monkeypatch.setattr(SealedFileWriter, "can_copy", lambda *_: False)
+    assert disk.contents(merged) == disk.contents(disk.rewrite(*parts))
 
 
 def test_a_merge_fills_the_columns_that_only_some_sources_have():

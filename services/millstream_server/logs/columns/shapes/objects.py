@@ -72,6 +72,10 @@ class Objects:
         values, types = self._member(key)
         return values if types <= _UNCHANGED else list(map(_input, values))
 
+    def types(self, key: str) -> set[type]:
+        """Return the types that one member has in the objects."""
+        return self._member(key)[1]
+
     def _places(self, names: Sequence[str]) -> Iterator[Place]:
         for name in names:
             if name in self.keys:

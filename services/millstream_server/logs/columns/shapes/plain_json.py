@@ -2,15 +2,20 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import compress, count
+from typing import Any
 
 import numpy as np
+import stringzilla
 from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.decoding import decode_objects
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
 from millstream_server.logs.line.fields import Field
+from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS, texts_with_layers
 from millstream_server.logs.line.levels import rank_of
+
+_AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 
 def plain_objects(
@@ -34,23 +39,36 @@ def _wrappers(objects: Objects) -> Iterator[int]:
 def _with_fields_in_message(fields: Sequence[Field], objects: Objects) -> Iterator[int]:
     """Yield the lines whose message may name a field, or has a format that may supply a field which
     the object lacks."""
-    is_lacking = any(field.is_in_formats and not _all_have(field, objects) for field in fields)
+    lacking = [field for field in fields if field.is_in_formats and not _all_have(field, objects)]
     for key in objects.keys.intersection(MESSAGE_KEYS):
-        messages = objects.inputs(key)
-        texts = {text for text in messages if type(text) is str}
-        doubtful = {
-            text
-            for text in texts
-            if ("=" in text or "{" in text) and any(field.may_be_named_in(text) for field in fields)
-        }
-        if is_lacking:
-            doubtful.update(texts_with_layers(texts))
+        messages: Sequence[Any] = objects.inputs(key)
+        texts = messages
+        if objects.types(key) != {str}:
+            texts = [text for text in messages if type(text) is str]
+        # The joined texts usually show that none of them needs a closer look.
+        joined, doubtful = "\0".join(texts), set[str]()
+        if named := [field for field in fields if field.may_be_named_in(joined)]:
+            with_syntax = {text for text in texts if "=" in text or "{" in text}
+            for field in named:
+                doubtful.update(filter(field.may_be_named_in, with_syntax))
+        if lacking and _may_have_mark(joined, lacking):
+            doubtful.update(texts_with_layers(set(texts)))
         if doubtful:
             yield from compress(count(), map(doubtful.__contains__, messages))
 
 
+def _may_have_mark(text: str, fields: Sequence[Field]) -> bool:
+    """False if a text has none of the formats that supply these fields."""
+    if not all(field.stored_names for field in fields):  # Such a format has no mark.
+        return True
+    data = stringzilla.translate(text.encode(), _AS_IN_MARKS)
+    # A colour code may hide a mark.
+    marks = {b"\x1b", b"#000", *(mark for field in fields for mark in field.marks)}
+    return any(stringzilla.contains(data, mark) for mark in marks)
+
+
 def _all_have(field: Field, objects: Objects) -> bool:
-    return all(
-        isinstance(value, str | int) and not (field.is_level and rank_of(str(value)) is None)
-        for value in set(objects.inputs(field.name))
-    )
+    if not objects.types(field.name) <= {str, int, Number}:
+        return False
+    levels = set(objects.inputs(field.name)) if field.is_level else ()
+    return all(rank_of(str(level)) is not None for level in levels)

@@ -11,7 +11,7 @@ from millstream._search.deep_json import DEPTH_MAX
 from millstream_server.logs.columns import extraction
 from millstream_server.logs.columns.cells import IRREGULAR, Readings, as_readings, cell_of
 from millstream_server.logs.columns.extraction import Lines, extract
-from millstream_server.logs.columns.nanos import nanos_column
+from millstream_server.logs.columns.nanos import NanosColumn
 from millstream_server.logs.columns.shapes import decoding
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.line.fine_time import nanos_of
@@ -25,6 +25,12 @@ from tests.log_formats import WRAPPERS
 def cells_of(field, *texts, headers=()):
     lines = Lines([text.encode() for text in texts], [headers] * len(texts))
     return extract([field], lines).cells(field).at(np.arange(len(texts)))
+
+
+def extracted_nanos(values, times_ms):
+    nanos = NanosColumn(values, np.array(times_ms))
+    extract(["level"], Lines(values, None), on_plain_json=nanos.add)
+    return nanos.finish().tolist()
 
 
 def check_extraction(fields, lines):
@@ -144,4 +150,24 @@ def test_the_nanoseconds_of_a_column_equal_those_of_each_line():
     times_ms = Random(1).choices((1769860800123, 1769860800124, -877, 2**63 - 1), k=len(values))
     expected = list(map(nanos_of, values, times_ms))
     assert 456_000 in expected
-    assert nanos_column(values, np.array(times_ms)).tolist() == expected
+    assert extracted_nanos(values, times_ms) == expected
+
+
+def test_a_time_with_one_changed_byte_has_the_nanoseconds_that_the_parser_finds():
+    """The parser takes the second time if the first is invalid."""
+    line = '{"time":"%s","timestamp":"2026-01-31T12:00:00.123456Z"}'
+    finer = "2026-01-31T13:00:00.123000789+01:00"
+    for time in (finer, "2026-01-31T12:00:00.123Z", "1970-01-01T01:00:00.001+01:00"):
+        for at, new in product(range(len(time)), ("", "34", "\\u0032", "\\n", *"0279é")):
+            values = [(line % text).encode() for text in (time, time[:at] + new + time[at + 1 :])]
+            times_ms = [1769860800123] * 2
+            assert extracted_nanos(values, times_ms) == list(map(nanos_of, values, times_ms))
+
+
+@pytest.mark.parametrize("row", FORMATS, ids=lambda row: row.name)
+def test_a_message_supplies_each_field_of_its_format(row):
+    random = Random(row.name)
+    for sample, mutate in product(row.samples, MUTATIONS.values()):
+        value = json.dumps({"message": mutate(random, sample.text)}).encode()
+        for name in sample.fields:
+            check_extraction([name], Lines([value], None))
