@@ -8,8 +8,9 @@ from millstream_server.storage.sealed.jobs import Job, Result, decode_result, en
 
 _WORKER_MODULE = "millstream_server.sealing.worker"
 # A worker holds more memory than an idle broker, and takes about half a second to start. Clients
-# wait for the start of a fill worker, so it stays longer.
-_REWRITE_IDLE_S = 10
+# wait for the start of a fill worker, so it stays longer. The rewrite worker outlasts the 15 quiet
+# seconds after which, by default, the end of a burst is sealed and merged.
+_REWRITE_IDLE_S = 20
 _FILL_IDLE_S = 60
 _FILL_WORKERS = 2
 # Arrow's own allocator holds about 60 MB more while sealing, and is no faster.
