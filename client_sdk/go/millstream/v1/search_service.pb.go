@@ -724,7 +724,7 @@ type SearchProgress struct {
 	PartitionsTotal uint32 `protobuf:"varint,1,opt,name=partitions_total,json=partitionsTotal,proto3" json:"partitions_total,omitempty"`
 	// The number of partitions whose hits have all been returned or counted.
 	PartitionsDone uint32 `protobuf:"varint,2,opt,name=partitions_done,json=partitionsDone,proto3" json:"partitions_done,omitempty"`
-	// Stored bytes that have been scanned.
+	// Stored bytes that have been searched. Sealed records count with their uncompressed size, even if their index ruled them out.
 	BytesSearched uint64 `protobuf:"varint,3,opt,name=bytes_searched,json=bytesSearched,proto3" json:"bytes_searched,omitempty"`
 	// An estimate of the stored bytes that remain. It drops without a scan when the time index excludes a part of a log.
 	BytesRemaining uint64 `protobuf:"varint,4,opt,name=bytes_remaining,json=bytesRemaining,proto3" json:"bytes_remaining,omitempty"`

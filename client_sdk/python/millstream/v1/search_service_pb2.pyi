@@ -456,7 +456,7 @@ class SearchProgress(_message.Message):
     partitions_done: _builtins.int
     """The number of partitions whose hits have all been returned or counted."""
     bytes_searched: _builtins.int
-    """Stored bytes that have been scanned."""
+    """Stored bytes that have been searched. Sealed records count with their uncompressed size, even if their index ruled them out."""
     bytes_remaining: _builtins.int
     """An estimate of the stored bytes that remain. It drops without a scan when the time index excludes a part of a log."""
     reached_ms: _builtins.int

@@ -198,6 +198,7 @@ class SearchSpanRequest(_message.Message):
     PROBES_FIELD_NUMBER: _builtins.int
     PROBE_HITS_ONLY_FIELD_NUMBER: _builtins.int
     PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
+    NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -232,6 +233,8 @@ class SearchSpanRequest(_message.Message):
     """Try the probes only on the hits."""
     probe_without_sample: _builtins.bool
     """Try the probes on the hits and on their own candidates, but take no sample."""
+    needs_few_hits: _builtins.bool
+    """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -267,10 +270,11 @@ class SearchSpanRequest(_message.Message):
         probes: _abc.Iterable[_builtins.str] | None = ...,
         probe_hits_only: _builtins.bool = ...,
         probe_without_sample: _builtins.bool = ...,
+        needs_few_hits: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -367,7 +371,7 @@ class SearchSpanResponse(_message.Message):
     PROBES_FIELD_NUMBER: _builtins.int
     OVERLAPS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
-    """Stored bytes that were scanned."""
+    """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
     """Set if some records can never be searched, because they were deleted or cannot be decoded."""
     message: _builtins.str

@@ -238,6 +238,7 @@ class Search:
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
             hits_max=min(max(self._hits_left, chunk.hits_min), _HITS_MAX),
+            needs_few_hits=self._hits_left <= _HITS_MAX,
             bytes_max=self._merge.share_bytes(chunk),
             text=asked.text,
             highlight=asked.highlight,

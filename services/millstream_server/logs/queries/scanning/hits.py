@@ -35,6 +35,11 @@ class Hits:
         self.needs_lines = request.interpret
         self.is_full = False
 
+    @property
+    def is_empty(self) -> bool:
+        """True until the first hit is added."""
+        return not self._hits
+
     def add(
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:

@@ -34,6 +34,8 @@ _SCANS_PER_PIECE = 3
 # Locating the records of a large block can use up the time. A scan that is late still examines one
 # in this many of its records, which limits how often they are located.
 _LATE_SCANS_PER_BLOCK = 64
+# Decoding a block of this size takes longer than starting another scan.
+_LARGE_BLOCK_BYTES = 2 * 1024 * 1024
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
 _TIED_HITS_MIN = 8
 SCAN_VERSION = 1
@@ -99,7 +101,9 @@ class _Scan:
             except ValueError as error:
                 offset = source.offsets(range(index, index + 1)).start
                 report_undecodable(response, offset, str(error))
-            if stop is None and (self._results.is_full or self._is_late()):
+            if stop is None and (
+                self._results.is_full or self._has_first_hits(index) or self._is_late()
+            ):
                 offsets = source.offsets(range(index, index + 1))
                 stop = offsets.start if self._backwards else offsets.stop
             if stop is not None:
@@ -114,6 +118,16 @@ class _Scan:
             self._tighten_bounds()
         self._probes.finish(source, response.probes)
         return response
+
+    def _has_first_hits(self, index: int) -> bool:
+        """True if the merge should see the hits before another large block is decoded. A search of
+        many partitions would otherwise collect all the hits that it needs in each of them."""
+        return (
+            self._request.needs_few_hits
+            and isinstance(self._results, Hits)
+            and not self._results.is_empty
+            and self._source.size_bytes(range(index, index + 1)) >= _LARGE_BLOCK_BYTES
+        )
 
     def _tighten_bounds(self) -> None:
         """Report if the rest of the chunk has no finer times in the millisecond of the hits. The
@@ -195,7 +209,13 @@ class _Scan:
         has_bounds = not request.HasField("count")
         scanned = max(1, request.end_offset - request.start_offset - (end - start))
         count = min(len(indexes), _REST_PIECES, 1 + (end - start) // (_SCANS_PER_PIECE * scanned))
-        for low, high in pairwise(len(indexes) * part // count for part in range(count + 1)):
+        borders = [len(indexes) * part // count for part in range(count + 1)]
+        if self._has_first_hits(index):
+            # The search scans several pieces at once, and probably needs only the nearest blocks.
+            step = max(1, source.block_count - len(indexes))
+            near = [*range(0, len(indexes), step)[:_REST_PIECES], len(indexes)]
+            borders = [len(indexes) - border for border in near[::-1]] if self._backwards else near
+        for low, high in pairwise(borders):
             piece = indexes[low:high]
             covered, bound_ms = source.offsets(piece), None
             offsets = range(max(start, covered.start), min(end, covered.stop))

@@ -13,7 +13,7 @@ from millstream.record.batch import ATTRIBUTE_TRANSACTIONAL
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.formats.table import FORMATS
 from millstream_server.logs.queries.language.parser import parse_query
-from millstream_server.logs.queries.scanning import needles
+from millstream_server.logs.queries.scanning import bulk_counts, needles, scan
 from millstream_server.logs.queries.scanning.sealed import counting, rows, segment
 from millstream_server.logs.queries.scanning.source import UnreadableError
 from millstream_server.sealing import derived
@@ -37,6 +37,8 @@ QUERIES = ("", "", "level>=warning", "service=shop", "status>=500", "NOT status=
 def _small_steps(monkeypatch):
     """The short logs of these tests must take several steps of each kind."""
     monkeypatch.setattr(needles, "_DENSE_BYTES", 10)
+    monkeypatch.setattr(scan, "_LARGE_BLOCK_BYTES", 3000)
+    monkeypatch.setattr(bulk_counts, "_WINDOW_LINES_MIN", 8)
     monkeypatch.setattr(rows, "_SLICE_BYTES", 2000)
     monkeypatch.setattr(rows, "_DECODED_TOGETHER", 7)
     monkeypatch.setattr(counting, "_GROUPS_PER_READ", 3)

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from millstream_server.logs.queries.scanning import scan
 from millstream_server.sealing.parquet.reader import SealedFile
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.sealed_search import SealedLog
@@ -95,6 +96,16 @@ async def test_many_short_scans_decompress_a_row_group_at_most_twice(log, reads,
     assert len(response.hits) == 400
     assert sum(bool(response.hits) for _, response in log.scans) > 30
     assert reads["value"] <= 2 * GROUPS_PER_FILE
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+async def test_a_search_with_a_limit_does_not_fill_it_in_every_file(
+    log, reads, monkeypatch, newest_first
+):
+    monkeypatch.setattr(scan, "_LARGE_BLOCK_BYTES", 5000)
+    response = await log.search("service=shop status=200", limit=60, newest_first=newest_first)
+    assert len(response.hits) == 60
+    assert reads["value"] < 2 * FILES
 
 
 async def test_progress_counts_each_uncompressed_byte_once(log, monkeypatch):

@@ -478,7 +478,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
   partitionsDone: number;
 
   /**
-   * Stored bytes that have been scanned.
+   * Stored bytes that have been searched. Sealed records count with their uncompressed size, even if their index ruled them out.
    *
    * @generated from field: uint64 bytes_searched = 3;
    */

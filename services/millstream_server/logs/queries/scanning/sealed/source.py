@@ -105,16 +105,16 @@ class SealedSource:
         numbers = self._overlapping(self._numbers, selection.offsets, selection.times_ms)
         return self._segment.may_match(selection.query, numbers)
 
-    def _rows(self, number: int) -> GroupRows:
+    def _rows(self, number: int, *, stops_early: bool = False) -> GroupRows:
         if self._current is None or self._current.number != number:
-            # A scan that continues within a row group is usually followed by more such scans.
+            # A row group that is scanned only in part is usually needed again soon.
             group = self._segment.groups[number]
             is_whole = is_in_offsets(group, self._offsets) and is_in_times(group, self._times_ms)
-            self._current = GroupRows(self._segment, number, cached=not is_whole)
+            self._current = GroupRows(self._segment, number, cached=stops_early or not is_whole)
         return self._current
 
     def _filtered(self, number: int, selection: Selection) -> Block:
-        segment, rows = self._segment, self._rows(number)
+        segment, rows = self._segment, self._rows(number, stops_early=not selection.query)
         term, prefilter = compiled(selection.query)
         wanted, is_decided = rows.selected(selection.offsets, selection.times_ms), True
         if selection.needs_nanos and segment.has_current_parser:
