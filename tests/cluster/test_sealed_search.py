@@ -1,5 +1,6 @@
 """Searches, counts and tails stay exact while brokers seal and merge, and when one is killed."""
 
+from glob import glob
 from pathlib import Path
 
 import pytest
@@ -28,12 +29,12 @@ def check_search(writer: Writer, servers: str) -> int:
 
 def search_during_sealing(writer: Writer, servers: str, folder: Path) -> None:
     """Search again and again, until the brokers have written many more Parquet files."""
-    seen = set(folder.rglob("*.parquet"))
+    seen = set(glob("**/*.parquet", root_dir=folder, recursive=True))
     goal = len(seen) + 8 * PARTITIONS
 
     def has_sealed() -> bool:
         check_search(writer, servers)
-        seen.update(folder.rglob("*.parquet"))
+        seen.update(glob("**/*.parquet", root_dir=folder, recursive=True))
         return len(seen) >= goal
 
     wait_until(has_sealed, "more sealed segments", pause_s=0.1)

@@ -29,7 +29,7 @@ class Selection(NamedTuple):
     query: str
     backwards: bool
     #: If set, the source may count hits instead of yielding them.
-    count: SearchCounting | None = None
+    counting: SearchCounting | None = None
     #: Only lines with a time finer than a millisecond are needed.
     needs_nanos: bool = False
 

@@ -87,7 +87,7 @@ def workers():
     found = []
     for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
         with suppress(OSError):  # It has just exited.
-            if "scanning" in Path(f"/proc/{child}/cmdline").read_text():
+            if "queries.worker" in Path(f"/proc/{child}/cmdline").read_text():
                 found.append(int(child))
     return found
 

@@ -29,7 +29,7 @@ def fields_of(selection: Selection) -> set[str]:
     """Return the fields that a selection filters or counts by."""
     term = compiled(selection.query)[0]
     names = {condition.field.name for condition in term.conditions()} if term else set()
-    return names.union(() if selection.count is None else selection.count.fields)
+    return names.union(() if selection.counting is None else selection.counting.fields)
 
 
 def fits(counts: Groups, count: SearchCounting) -> bool:
@@ -41,10 +41,10 @@ class GroupCounter:
     """Counts for one scan."""
 
     def __init__(self, segment: SearchedSegment, selection: Selection) -> None:
-        assert selection.count is not None
+        assert selection.counting is not None
         self._segment = segment
         self._selection = selection
-        self._count = selection.count
+        self._count = selection.counting
         self._term = compiled(selection.query)[0]
         self._fields = fields_of(selection)
         # If some row groups have lines that must be parsed, the next ones probably do too.

@@ -51,7 +51,7 @@ class SealedSource:
         together are yielded as the last of them."""
         numbers = self._possible(selection)[:: -1 if selection.backwards else 1]
         index_of = self._numbers.index
-        if selection.count is None:
+        if selection.counting is None:
             for number in numbers:
                 yield index_of(number), partial(self._filtered, number, selection)
             return
@@ -65,7 +65,7 @@ class SealedSource:
         self, indexes: range, offsets: range, *, backwards: bool, is_late: Callable[[], bool]
     ) -> int | None:
         """Return the first timestamp of some row groups."""
-        times_ms = []
+        times_ms: list[int] = []
         for index in indexes:
             group = self._groups[index]
             if is_in_offsets(group, offsets):
@@ -127,7 +127,7 @@ class SealedSource:
         return Block(len(wanted), rows.candidates(wanted, needles, backwards=selection.backwards))
 
     def _partly_counted(self, number: int, selection: Selection) -> Block:
-        rows, count = self._rows(number), selection.count
+        rows, count = self._rows(number), selection.counting
         assert count is not None
         term, prefilter = compiled(selection.query)
         table = self._segment.fields([number], fields_of(selection))
