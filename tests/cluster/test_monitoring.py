@@ -20,7 +20,16 @@ from typing import Any
 import pytest
 import yaml
 
-from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer, TopicPartition
+from millstream import (
+    Admin,
+    Consumer,
+    DiskFullError,
+    MillstreamError,
+    NewTopic,
+    Producer,
+    TimedOutError,
+    TopicPartition,
+)
 from millstream_server.local_cluster import ReservedPorts
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.dashboards import Viewer, all_panels, expressions, labels_shown
@@ -33,7 +42,8 @@ from tests.waiting import wait_until
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
 TRANSACTIONAL_TOPIC = "orders"
-METADATA_ID, SYSLOG_BROKER_ID, COORDINATOR_ID = 1, 2, 4
+FLOODED_TOPIC = "flood"
+METADATA_ID, SYSLOG_BROKER_ID, SMALL_BROKER_ID, COORDINATOR_ID = 1, 2, 3, 4
 
 
 class Watched:
@@ -67,6 +77,7 @@ class Watched:
                 )
                 | (jwts if node_id == METADATA_ID else {})
                 | (syslog if node_id == SYSLOG_BROKER_ID else {})
+                | ({"log.retention.disk.bytes": 10**7} if node_id == SMALL_BROKER_ID else {})
                 for node_id in range(1, 5)
             },
         )
@@ -118,6 +129,17 @@ class Watched:
         with Producer.from_config(config) as producer, producer.transaction():
             producer.send_and_wait(TRANSACTIONAL_TOPIC, b"order")
             yield
+
+    def flood(self, disk: Path) -> None:
+        """Write to a new topic until it is rejected, after taking most of the disk."""
+        (disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - 20_000_000))
+        with Admin.from_config(self.client) as admin:
+            admin.create_topics([NewTopic(FLOODED_TOPIC, 1, 2, {"segment.bytes": "1000000"})])
+        config = {**self.client, "delivery.timeout.ms": 2000, "request.timeout.ms": 1000}
+        with Producer.from_config(config) as producer, contextlib.suppress(DiskFullError):
+            while True:
+                with contextlib.suppress(TimedOutError):
+                    producer.send_and_wait(FLOODED_TOPIC, bytes(100_000))
 
     def write_unread(self) -> None:
         """Write a record that the group does not read."""
@@ -179,7 +201,7 @@ def hurried_rules() -> dict[str, Any]:
         rule["expr"] = (
             rule["expr"].replace("[1h]", "[20s]").replace("lag_seconds) > 300", "lag_seconds) > 1")
         )
-        rule["expr"] = rule["expr"].replace("[10m]", "[10s]")
+        rule["expr"] = rule["expr"].replace("[10m]", "[10s]").replace("< 6 * 3600", "< 600")
         if "Transaction" in rule["alert"]:
             rule["expr"] = re.sub(r"> \d+", "> 1", rule["expr"])
     return rules
@@ -223,6 +245,8 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         seen |= prometheus.wait_firing("SyslogDropped")
 
         # Exhaust resources while all nodes are running.
+        watched.flood(disk)
+        seen |= prometheus.wait_firing("DiskFillingUp", "DiskRejectsTopics", "DiskLimitExceeded")
         pid = cluster.pid("coordinator-1")
         assert pid is not None
         limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
@@ -231,6 +255,8 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (opened + 3, limits[1]))
         watched.write_unread()
         fill_up(disk / "filler")
+        with Admin.from_config(watched.client) as admin:
+            admin.alter_configs({FLOODED_TOPIC: {"seal.enable": "true"}})
         hidden_jwks = watched.jwks.rename(tmp_path / "hidden.json")
         seen |= prometheus.wait_firing(
             "DescriptorsLow",
@@ -238,6 +264,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             "DiskSpaceLow",
             "DiskRefusesAppends",
             "JwksUnavailable",
+            "SealingStuck",
         )
         lags = [f"{board}/Consumer lag in records" for board in ("overview", "topics", "groups")]
         wait_until(
@@ -248,6 +275,8 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         hidden_jwks.rename(watched.jwks)
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         (disk / "filler").unlink()
+        with Admin.from_config(watched.client) as admin:
+            admin.delete_topics([FLOODED_TOPIC])
         watched.authority.node(CLUSTER_ID, COORDINATOR_ID)
         cluster.kill("coordinator-1")
         wait_overview(viewer, "No coordinator", "coordinator 4")
