@@ -160,7 +160,7 @@ class BrokerApp:
         ``progress`` is called from another thread.
         """
         self._upkeep_thread = self._thread("log-upkeep")
-        await run_job(self._upkeep_thread, partial(self.directory.open, progress))
+        self._first_usage = await run_job(self._upkeep_thread, partial(self._recover, progress))
         self._soon = Soon()
         self.writer = DirectoryWriter(
             self.directory,
@@ -169,6 +169,16 @@ class BrokerApp:
             observe_flush=self.counters.flushes.observe,
         )
         self._shutdown_steps.append(self._wait_for_writer)
+
+    def _recover(
+        self, progress: Callable[[RecoveryProgress], None] | None
+    ) -> tuple[int, int] | None:
+        """Also return the disk's total and free bytes, on which the size of segments depends."""
+        self.directory.open(progress)
+        try:
+            return self.directory.disk_usage()
+        except OSError:  # ``Upkeep`` retries, and reports the error.
+            return None
 
     def _thread(self, name: str) -> Executor:
         make = self._executor
@@ -234,6 +244,8 @@ class BrokerApp:
             fills=self._fills,
             rewrites=self._rewrites,
         )
+        if self._first_usage is not None:
+            context.disk.note_first_usage(self._first_usage)
         self.replicas = Replicas(context)
         self._joins = Joins(context, TransactionCoordinators(cluster, self._dial))
         self.appender = Appender(self.replicas, self._joins)

@@ -126,8 +126,6 @@ class Reconciler:
 
     async def run(self) -> None:
         """Apply the queued changes until the task is cancelled."""
-        with suppress(OSError):  # The size of segments depends on that of the disk.
-            await self._context.disk.read_usage(self._upkeep)
         while True:
             await self._wake.wait()
             self._wake.clear()

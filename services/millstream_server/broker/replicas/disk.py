@@ -240,6 +240,10 @@ class Disk:
         """The bytes of all completed appends."""
         return self._appended_bytes - self._writer.waiting_bytes
 
+    def note_first_usage(self, usage: tuple[int, int]) -> None:
+        """Record the disk's total and free bytes, as they were read before any append."""
+        self._note_usage(usage, 0)
+
     async def read_usage(self, thread: Submits) -> tuple[int, int]:
         """Read, record and return the disk's total and free bytes. Raises OSError."""
         written_bytes = self._written_bytes
