@@ -1,6 +1,6 @@
 """``make campaign NAME=fuzz``: checks that every parser that runs before authentication, the
 client's transport, the Kafka request parsers, the batch codecs, the query parser and the parsers of
-log lines either parse or reject any input.
+log lines either parse or reject any input, and that any batch can be sealed.
 
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
 time for all checks, and each gets at least a second. INPUT names the file of a failing input,

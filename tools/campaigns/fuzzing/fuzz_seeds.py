@@ -29,6 +29,7 @@ from tools.campaigns.fuzzing import (
     fuzzed_logins,
     fuzzed_logs,
     fuzzed_ports,
+    fuzzed_sealing,
 )
 
 _Fields = list[tuple[str, str]]
@@ -133,6 +134,9 @@ SEEDS = {
     "upload": fuzzed_logs.UPLOAD_SEED,
     "entries": fuzzed_logs.ENTRIES_SEED,
     "formats": fuzzed_logs.FORMAT_SEEDS[0],
+    "sealed_records": fuzzed_sealing.RECORDS_SEED,
+    "sealed_payload": fuzzed_sealing.PAYLOAD_SEED,
 }
 # Regular expressions give the fuzzer no coverage, so it cannot find the log formats by itself.
-FURTHER_SEEDS = dict.fromkeys(("entries", "formats"), fuzzed_logs.FORMAT_SEEDS)
+FURTHER_SEEDS = dict.fromkeys(("entries", "formats", "sealed_records"), fuzzed_logs.FORMAT_SEEDS)
+FURTHER_SEEDS["sealed_payload"] = [fuzzed_sealing.KAFKA_PAYLOAD_SEED]

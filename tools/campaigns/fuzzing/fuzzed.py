@@ -49,6 +49,7 @@ from tools.campaigns.fuzzing import (
     fuzzed_logins,
     fuzzed_logs,
     fuzzed_ports,
+    fuzzed_sealing,
 )
 from tools.campaigns.fuzzing.wire import Wire, run
 
@@ -225,4 +226,6 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "upload": fuzzed_logs.check_upload,
     "entries": fuzzed_logs.check_entries,
     "formats": check_line,
+    "sealed_records": fuzzed_sealing.check_records,
+    "sealed_payload": fuzzed_sealing.check_payload,
 }
