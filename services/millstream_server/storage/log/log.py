@@ -49,7 +49,7 @@ from millstream_server.storage.model.errors import (
 )
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker
-from millstream_server.storage.model.producers import ProducerState, Verdict
+from millstream_server.storage.model.producers import APPEND, ProducerState, Verdict
 from millstream_server.storage.model.retention import Expired
 from millstream_server.storage.model.run import Run
 from millstream_server.storage.model.snapshot import Snapshot, aborted_by
@@ -167,7 +167,11 @@ class Log(LogFiles):
             if now_ms - used_ms.get(producer_id, now_ms) > self.config.producer_expiry_ms:
                 expired.append(producer_id)
             used_ms[producer_id] = now_ms
-        return self.producers.check_all(headers, expired)
+        verdicts = self.producers.check_all(headers, expired)
+        if verdicts and verdicts[0] is not APPEND:
+            recheck = partial(self.producers.recheck_trimmed, start_offset=self.start_offset)
+            return list(map(recheck, headers, verdicts))
+        return verdicts
 
     def checks_sequence(self, producer_id: int, at_ms: int) -> bool:
         """Return False if the log would accept any sequence number from a Kafka producer at the

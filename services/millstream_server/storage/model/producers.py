@@ -254,6 +254,21 @@ class ProducerTable:
                 stale.discard(header.producer_id)
         return verdicts
 
+    def recheck_trimmed(self, header: BatchHeader, verdict: Verdict, start_offset: int) -> Verdict:
+        """Correct the verdict for the retry of a batch that a trim has divided. A replica that has
+        replayed such a batch remembers its retained part, which begins at or below the log start
+        offset."""
+        state = self._states.get(header.producer_id)
+        if verdict is not _OUT_OF_ORDER or state is None or state.epoch != header.producer_epoch:
+            return verdict
+        for batch in state.batches:
+            base_offset = batch.last_offset - header.last_offset_delta
+            is_retained_part = 0 <= base_offset < batch.base_offset <= start_offset
+            if is_retained_part and batch.last_sequence == header.last_sequence:
+                offsets = base_offset, batch.last_offset
+                return Verdict(Decision.DUPLICATE_HIT, *offsets, batch.append_timestamp_ms)
+        return verdict
+
     def advance(
         self, header: BatchHeader, base_offset: int, append_timestamp_ms: int
     ) -> ProducerState:

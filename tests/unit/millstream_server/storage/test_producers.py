@@ -237,3 +237,12 @@ def test_a_run_of_batches_across_the_wrap_is_accepted(first: int, batches: int, 
         assert table.check(batch).decision is Decision.APPEND
         table.apply(batch)
         assert table.check(batch).decision is Decision.DUPLICATE_HIT
+
+
+@pytest.mark.parametrize("parts", [[header(0, 3, offset=72)], []], ids=["both", "retained"])
+def test_the_retry_of_a_batch_that_a_trim_has_divided_is_a_duplicate(parts) -> None:
+    table = table_of(*parts, header(3, 2, offset=75))
+    retry = header(0, 5)._replace(attributes=ATTRIBUTE_KAFKA)
+    verdict = table.check(retry)
+    assert table.recheck_trimmed(retry, verdict, 75)[:3] == (Decision.DUPLICATE_HIT, 72, 76)
+    assert table.recheck_trimmed(retry, verdict, 72).decision is Decision.OUT_OF_ORDER
