@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 import numpy as np
+import stringzilla
 
 from millstream_server.logs.columns.shapes.objects import Objects
 from millstream_server.logs.line.fields import Fields
@@ -65,7 +66,7 @@ def _as_structs(values: Sequence[bytes]) -> tuple[Objects, set[int]] | None:
     return Objects(structs, attributes), failed
 
 
-@lru_cache(maxsize=16)
+@lru_cache(maxsize=64)
 def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict[str, str]]:
     attributes = {key: f"member{index}" for index, key in enumerate(keys)}
     members = [
@@ -102,5 +103,5 @@ def _colons(data: bytes) -> int:
 
 
 def _contains(data: bytes, part: bytes) -> bool:
-    """Like ``part in data``, but faster if the first byte is absent."""
-    return (start := data.find(part[:1])) >= 0 and data.find(part, start) >= 0
+    """Like ``part in data``, but faster, especially if the first byte is absent."""
+    return (start := data.find(part[:1])) >= 0 and stringzilla.find(data, part, start) >= 0

@@ -7,6 +7,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import repeat
+from typing import Any
 
 from millstream.record import BatchHeader
 from millstream.v1.record_pb2 import HeaderColumns, Records
@@ -20,6 +21,7 @@ _FEW = 3
 # A scan may stop at any record, so Kafka's records are decoded in groups of this many.
 _DECODED_TOGETHER = 64
 _ABSENT = range(0)
+_ZEROS, _NULLS, _NO_HEADERS = repeat(0), repeat(None), repeat(())
 
 
 def batch_records(payload: memoryview, header: BatchHeader) -> "BatchRecords":
@@ -41,17 +43,17 @@ class BatchRecords:
     ) -> Iterator[Fields]:
         """Yield the records at these offsets that cover these positions of the payload, and
         possibly others at these offsets. Without positions, yield all records at the offsets."""
-        columns = columns_of(bytes(self._payload), self._header)
-        indexes = _indexes(self._header, columns.offset_deltas, offsets)
-        keys, values, times, headers, deltas = columns
-        part, direction = slice(indexes.start, indexes.stop), -1 if backwards else 1
-        return zip(
-            times[part][::direction] if times else repeat(0),
-            deltas[part][::direction] if deltas else indexes[::direction],
-            keys[part][::direction] if keys else repeat(None),
-            values[part][::direction] if values else repeat(None),
-            headers[part][::direction] if headers else repeat(()),
-            strict=False,
+        header = self._header
+        keys, values, times, headers, deltas = columns_of(bytes(self._payload), header)
+        columns: list[Any] = [times, deltas or range(header.record_count), keys, values, headers]
+        if header.base_offset < offsets.start or offsets.stop < header.next_offset:
+            indexes = _indexes(header, deltas, offsets)
+            columns = [column and column[indexes.start : indexes.stop] for column in columns]
+        if backwards and header.record_count > 1:
+            columns = [column and reversed(column) for column in columns]
+        times, offset_deltas, keys, values, headers = columns
+        return zip(  # noqa: B905 (the keyword is slow, and absent columns are infinite)
+            times or _ZEROS, offset_deltas, keys or _NULLS, values or _NULLS, headers or _NO_HEADERS
         )
 
     def time_deltas_ms(self, offsets: range) -> Sequence[int]:
