@@ -23,3 +23,10 @@ def test_the_seed_has_a_valid_message_for_every_parser_of_credentials() -> None:
                 parse(message)
                 satisfied.add(parse)
     assert satisfied == set(PARSERS)
+
+
+@pytest.mark.parametrize("key", ["n", "level", "time", "MESSAGE", "", ".", "OFFSET", r"\udc80"])
+def test_lines_with_extreme_keys_and_values_can_be_sealed(key: str) -> None:
+    values = ["true", "1", "1.0", '"1"', "-0", "1e999", "NaN", r'"\ud800"', '"²"']
+    values += ["9" * 19, "9" * 5000, "[" * 985 + "]" * 985, '"9999-12-31T23:59:60.1234-19:59"']
+    CHECKS["sealed_records"]("\x1e".join(f'{{"{key}":{value}}}' for value in values).encode())

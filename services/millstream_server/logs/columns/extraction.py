@@ -26,8 +26,9 @@ Headers = Sequence[tuple[str, bytes | None]]
 _HUGE_BYTES = 256 * 1024
 # Larger blocks are slower, because their decoded objects do not fit into the processor's cache.
 _BLOCK_LINES = 1536
-# The parts of a name are followed by recursion.
-_DEPTH_MAX = 64
+# Each dot in a name doubles the number of places that may hold the field, and each place takes
+# memory for a whole block.
+_DEPTH_MAX = 8
 _SCALARS = {str, int, Number}
 
 

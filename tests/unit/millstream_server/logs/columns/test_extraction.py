@@ -115,8 +115,9 @@ def test_a_text_that_spells_a_constant_does_not_stand_for_other_texts(constant):
     assert cells_of("n", *texts) == [constant, IRREGULAR]
 
 
-def test_a_very_deep_field_is_left_to_the_scan():
-    assert cells_of(".".join("a" * 600), '{"a":' * 600 + "1" + "}" * 600) == [IRREGULAR]
+@pytest.mark.parametrize("depth", [9, 600])
+def test_a_very_deep_field_is_left_to_the_scan(depth):
+    assert cells_of(".".join("a" * depth), '{"a":' * depth + "1" + "}" * depth) == [IRREGULAR]
 
 
 def test_a_huge_text_is_left_to_the_scan():
