@@ -65,7 +65,7 @@ def extract(
     others = []
     for rows in _blocks(np.arange(row_count if wanted else 0)):
         values = [value or b"" for value in lines.values[rows[0] : rows[-1] + 1]]
-        objects, plain = plain_objects(wanted, values)
+        objects, plain = plain_objects(wanted, values, needs_other_members=bool(on_plain_json))
         if len(plain):
             shape, parsed = Shape(None, rows[plain], [objects]), _ParsedLines(lines)
             for builder in builders:

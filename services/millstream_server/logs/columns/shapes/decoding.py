@@ -10,6 +10,7 @@ import numpy as np
 import stringzilla
 
 from millstream_server.logs.columns.shapes.objects import Objects
+from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import Fields
 from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
 
@@ -20,14 +21,15 @@ _LINES_PER_MISFIT_MIN = 32
 _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
 
 
-def decode_objects(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
-    """Return an object for each line, and the indexes of the objects that may be wrong."""
+def decode_objects(values: Sequence[bytes], keys: set[str] | None) -> tuple[Objects, Integers]:
+    """Return the objects whose members with these keys, or else with any key, are certainly right.
+    Also returns the indexes of their lines."""
     objects, failed = _as_structs(values) or _as_dicts(values)
+    objects, indexes = objects.without(failed), np.delete(np.arange(len(values)), list(failed))
     if failed:
-        values = list(values)
-        for index in failed:
-            values[index] = b""
-    return objects, failed.union(_inexact(values, objects.objects))
+        values = list(map(values.__getitem__, indexes.tolist()))
+    wrong = set(_inexact(values, objects, keys))
+    return objects.without(wrong), np.delete(indexes, list(wrong))
 
 
 def _as_dicts(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
@@ -77,11 +79,13 @@ def _struct_decoder(keys: tuple[str, ...]) -> tuple[Callable[[bytes], Any], dict
     return msgspec.json.Decoder(struct, float_hook=Number).decode, attributes
 
 
-def _inexact(values: Sequence[bytes], objects: Sequence[Any]) -> Iterator[int]:
+def _inexact(values: Sequence[bytes], decoded: Objects, keys: set[str] | None) -> Iterator[int]:
     """Yield the lines with colours or repeated keys. As in ``parse_object``, a repeated key shows
     as a missing colon."""
-    data = b"".join(values)
+    data, objects = b"".join(values), decoded.objects
     has_disguises = _has_disguises(data)
+    if keys is not None and not has_disguises and _occur_once(keys & decoded.keys, decoded, data):
+        return
     try:
         if has_disguises or _colons(encode_colons(objects)) != _colons(data):
             for index, value in enumerate(values):
@@ -90,6 +94,19 @@ def _inexact(values: Sequence[bytes], objects: Sequence[Any]) -> Iterator[int]:
                     yield index
     except RecursionError:
         yield from range(len(values))
+
+
+def _occur_once(keys: set[str], objects: Objects, data: bytes) -> bool:
+    """True if each object has one text for each key. For a few keys, this is cheaper than counting
+    colons. Numbers do not qualify, because any repeated key changes how the parser reads ``-0``."""
+    return (
+        all(key.isidentifier() and objects.types(key) == {str} for key in keys)
+        and not _contains(data, b"\\u")
+        and all(
+            stringzilla.count(data, f'"{key}"'.encode(), allowoverlap=True) == len(objects.objects)
+            for key in keys
+        )
+    )
 
 
 def _has_disguises(data: bytes) -> bool:

@@ -6,25 +6,27 @@ from typing import Any
 
 import numpy as np
 import stringzilla
-from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.decoding import decode_objects
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
-from millstream_server.logs.line.fields import Field
+from millstream_server.logs.columns.table import Integers
+from millstream_server.logs.line.fields import NESTED, Field
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS, texts_with_layers
-from millstream_server.logs.line.levels import rank_of
+from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, rank_of
 
+# A field may depend on these members, besides those with its own names.
+_SHARED_KEYS = {*NESTED, *MESSAGE_KEYS, *CODED_LEVELS, *DEFAULT_LEVEL_KEYS}
 _AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 
 def plain_objects(
-    fields: Sequence[Field], values: Sequence[bytes]
-) -> tuple[Objects, NDArray[np.intp]]:
+    fields: Sequence[Field], values: Sequence[bytes], *, needs_other_members: bool
+) -> tuple[Objects, Integers]:
     """Return the objects and the indexes of the lines that can have these fields only as members
     or headers."""
-    objects, wrong = decode_objects(values)
-    objects, indexes = objects.without(wrong), np.delete(np.arange(len(values)), list(wrong))
+    keys = None if needs_other_members else _SHARED_KEYS.union(*(field.keys for field in fields))
+    objects, indexes = decode_objects(values, keys)
     layered = {*_wrappers(objects), *_with_fields_in_message(fields, objects)}
     return objects.without(layered), np.delete(indexes, list(layered))
 

@@ -96,6 +96,16 @@ def test_a_cell_is_irregular_only_if_it_cannot_hold_the_results(field, text, cel
     assert cells_of(field, text, headers=[("service", b"ship")]) == [cell]
 
 
+@pytest.mark.parametrize(
+    "key", ["level", r"le\u0076el", "lvl", "message", "extra", "PRIORITY", "@t", "MESSAGE", "other"]
+)
+def test_a_repeated_key_has_the_cells_that_the_parser_finds(key):
+    firsts = ('"ERROR"', '"3"', '"level=warn"', '{"level":"warn"}')
+    for first, rest in product(firsts, ("", ',"level":"INFO"', ',"level":-0')):
+        texts = [f'{{{member}"{key}":""{rest}}}' for member in ("", f'"{key}" :{first},', "")]
+        check_extraction(["level"], Lines([text.encode() for text in texts], None))
+
+
 def test_json_with_one_changed_byte_has_the_cells_that_the_parser_finds():
     value = rb'{"level":"INFO","a":[-1.5e3,true,{"b":"\n\u20ac"}],"xlevel":"warn","c":null}'
     for at, byte in product(range(len(value)), (b"", *map(bytes, zip(b'"\\,0e \x1b\xff')))):
