@@ -150,7 +150,10 @@ class Brokers:
         self.brokers = [self._broker(host) for host in ("b1", "b2")]
         self.decisions = SimpleNamespace(newest=None, found=[])
         world: Any = SimpleNamespace(
-            brokers=self.brokers, decisions=self.decisions, loop=SimpleNamespace(now=0.0)
+            settings=SimpleNamespace(has_sealing=False),
+            brokers=self.brokers,
+            decisions=self.decisions,
+            loop=SimpleNamespace(now=0.0),
         )
         self.invariants = Invariants(world, History())
 
@@ -253,7 +256,7 @@ class OneLog:
         app = SimpleNamespace(replicas=SimpleNamespace(by_key=replicas))
         process = SimpleNamespace(name="b1#1")
         broker = SimpleNamespace(serves=True, host="b1", process=process, disk=self.disk, app=app)
-        world: Any = SimpleNamespace(brokers=[broker])
+        world: Any = SimpleNamespace(settings=SimpleNamespace(has_sealing=False), brokers=[broker])
         self.invariants = Invariants(world, History())
 
     def delete_before(self, offset: int) -> None:
