@@ -11,6 +11,7 @@ from itertools import count
 from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from millstream_server.logs.columns.cells import IRREGULAR, Cell, cell_of, fits_cell
 from millstream_server.logs.columns.shapes.objects import Objects
@@ -83,7 +84,7 @@ def extract(
     return FieldTable(row_count, {builder.field.name: builder.cells() for builder in builders})
 
 
-def _blocks(rows: Integers) -> list[Integers]:
+def _blocks(rows: NDArray[np.intp]) -> list[NDArray[np.intp]]:
     return np.array_split(rows, len(rows) // _BLOCK_LINES or 1) if len(rows) else []
 
 

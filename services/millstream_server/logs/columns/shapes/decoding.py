@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 import numpy as np
 import stringzilla
+from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.objects import Objects
-from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import Fields
 from millstream_server.logs.line.formats.json_object import COLON_OR_ESCAPE, Number, encode_colons
 
@@ -21,7 +21,9 @@ _LINES_PER_MISFIT_MIN = 32
 _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
 
 
-def decode_objects(values: Sequence[bytes], keys: set[str] | None) -> tuple[Objects, Integers]:
+def decode_objects(
+    values: Sequence[bytes], keys: set[str] | None
+) -> tuple[Objects, NDArray[np.intp]]:
     """Return the objects whose members with these keys, or else with any key, are certainly right.
     Also returns the indexes of their lines."""
     objects, failed = _as_structs(values) or _as_dicts(values)

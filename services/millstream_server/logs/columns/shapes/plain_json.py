@@ -6,10 +6,10 @@ from typing import Any
 
 import numpy as np
 import stringzilla
+from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.decoding import decode_objects
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
-from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import NESTED, Field
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS, texts_with_layers
@@ -22,7 +22,7 @@ _AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 def plain_objects(
     fields: Sequence[Field], values: Sequence[bytes], *, needs_other_members: bool
-) -> tuple[Objects, Integers]:
+) -> tuple[Objects, NDArray[np.intp]]:
     """Return the objects and the indexes of the lines that can have these fields only as members
     or headers."""
     keys = None if needs_other_members else _SHARED_KEYS.union(*(field.keys for field in fields))

@@ -6,9 +6,9 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
-from millstream_server.logs.columns.table import Integers
 from millstream_server.logs.line.fields import Field, Line
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
 
@@ -17,7 +17,7 @@ class Shape(NamedTuple):
     """Lines with the same formats."""
 
     formats: Hashable
-    rows: Integers
+    rows: NDArray[np.intp]
     #: The fields of each layer, and then the pairs and readings of the text.
     parts: Sequence[Objects]
     #: ``Line.free_text`` of each line, unless none of them can name a field.
