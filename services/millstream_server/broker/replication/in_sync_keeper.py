@@ -124,7 +124,9 @@ class InSyncKeeper:
             if until_ms > now_ms
         }
         for replica in tuple(self._replicas.by_key.values()):
-            if replica.state.leading and len(replica.state.replicas) > 1:
+            state = replica.state
+            # Only an ISR update ends a recovery, even if the partition has no followers.
+            if state.leading and (len(state.replicas) > 1 or state.recovering):
                 self._look(replica)
                 self._due[replica] = None
 
