@@ -48,6 +48,7 @@ class Code(StrEnum):
     DISK_LIMIT_EXCEEDED = "DISK_LIMIT_EXCEEDED"
     SEALING_STUCK = "SEALING_STUCK"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
+    CORRUPT_PARTITIONS = "CORRUPT_PARTITIONS"
     UNDER_MIN_ISR = "UNDER_MIN_ISR"
     UNDER_REPLICATED = "UNDER_REPLICATED"
     LONG_TRANSACTION = "LONG_TRANSACTION"
@@ -108,6 +109,8 @@ class PartitionFacts(NamedTuple):
     target_ids: tuple[int, ...]
     #: The age of the oldest open transaction. 0 if there is none, or if it is unknown.
     transaction_age_ms: int = 0
+    #: The replicas whose logs are corrupt.
+    damaged_ids: Sequence[int] = ()
 
     @property
     def under_replicated(self) -> bool:
@@ -228,6 +231,7 @@ def find_problems(
             [partition for partition in partitions if not partition.has_leader],
             may_name,
         ),
+        *_check_corruption(partitions, may_name),
         *_check_partitions(
             Code.UNDER_MIN_ISR,
             Severity.CRITICAL,
@@ -337,6 +341,29 @@ def _above_limit(disk: DiskFacts) -> Finding:
 def _not_sealing(disk: DiskFacts) -> Finding:
     text = f"sealing is stuck on broker {disk.node_id}: {disk.sealing_obstacle}"
     return Finding(Code.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
+
+
+def _check_corruption(
+    partitions: Sequence[PartitionFacts], may_name: Callable[[str], bool]
+) -> list[Finding]:
+    """A partition with a leader repairs its corrupt replicas without an operator."""
+    offline = [
+        partition for partition in partitions if partition.damaged_ids and not partition.has_leader
+    ]
+    if not offline:
+        return []
+    ids = tuple(sorted({node_id for partition in offline for node_id in partition.damaged_ids}))
+    state = f"corrupt on {'broker' if len(ids) == 1 else 'brokers'} {_listed(ids)}"
+    [found] = _check_partitions(
+        Code.CORRUPT_PARTITIONS, Severity.CRITICAL, state, offline, may_name
+    )
+    remedy = (
+        "restore the file that the broker's log names, and run `millstream partition elect "
+        "TOPIC:PARTITION --unclean --replica ID`, which truncates at any remaining corruption"
+    )
+    if any(len(partition.damaged_ids) < partition.replica_count for partition in offline):
+        remedy = f"start a broker with an intact replica, or else {remedy}"
+    return [found._replace(text=f"{found.text}: {remedy}", node_ids=ids)]
 
 
 def _check_transactions(

@@ -56,6 +56,7 @@ def cluster_facts(image: Image, reports: NodeReports) -> ClusterFacts:
                 len(partition.isr) < partition.min_isr,
                 partition.target,
                 reports.transaction_ages_ms.get((topic.topic_id, partition.number), 0),
+                partition.damaged,
             )
             # A finding names only its first few partitions, so the users' topics come first.
             for topic in sorted(image.topics.values(), key=attrgetter("internal", "name"))

@@ -185,3 +185,13 @@ def test_replicas_in_one_rack_get_a_warning_only_if_they_could_be_spread():
 def test_brokers_that_share_a_real_host_need_racks(host, racks, warns):
     starts = [text.partition(",")[0] for text in texts(layout(racks, host=host))]
     assert starts == (["brokers 1 and 2 share a host"] if warns else [])
+
+
+@pytest.mark.parametrize(("count", "step"), [(1, "restore the file"), (3, "start a broker")])
+def test_corruption_that_needs_an_operator_is_reported_with_the_next_step(count, step):
+    assert not texts(with_partition(damaged_ids=[1]))
+    facts = with_partition(has_leader=False, damaged_ids=[1], replica_count=count)
+    _, finding = find_problems(facts)
+    assert (finding.code, finding.node_ids) == ("CORRUPT_PARTITIONS", (1,))
+    assert finding.text.startswith(f"1 partition is corrupt on broker 1 (logs:0): {step}")
+    assert "logs:0" not in str(texts(facts, may_name=lambda topic: False))
