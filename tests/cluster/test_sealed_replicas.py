@@ -184,3 +184,23 @@ def test_a_corrupt_sole_replica_leads_after_a_truncation_that_consumers_detect(c
         consumer.resume(topic.place)
         with pytest.raises(LogTruncatedError):
             read(consumer, 1)
+
+
+def test_a_sole_replica_loses_nothing_if_its_files_are_restored(cluster, tmp_path):
+    with closing(Topic(cluster, 1)) as topic:
+        with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+            values = topic.write(producer, "value")
+        topic.seal()
+        node = cluster.node_by_id(topic.state().leader_id)
+        folder = topic.folder(node.node_id)
+        cluster.kill(node.name)
+        moved = [path.rename(tmp_path / path.name) for path in folder.glob("*.parquet")]
+        cluster.restart(node.name)
+        wait_until(lambda: topic.state().damaged_replica_ids == (node.node_id,), pause_s=0.1)
+        lines = node.log_path.read_text().splitlines()
+        assert [line for line in lines if topic.name in line and "log is offline" in line]
+        for path in moved:
+            path.rename(folder / path.name)
+        topic.admin.elect_leaders("unclean", {topic.place: node.node_id})
+        assert topic.values() == values
+        wait_until(lambda: not topic.state().recovering, pause_s=0.1)

@@ -9,6 +9,7 @@
         <name>.outline .parquet .search                   in place of a sealed segment's .log
         <offset>.producers  mark  compacted               its checkpoints
     <topic id, hex>-<partition>.<n>.deleted/              a deleted log that awaits removal
+    <topic id, hex>-<partition>.<n>.damaged/              a corrupt log, or its truncated part
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
+from millstream_server.storage.log.damaged_folder import DAMAGED_SUFFIX, unused_path
 from millstream_server.storage.log.filled_spans import FilledSpans
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_files import DirectoryParts, LogState
@@ -62,9 +64,6 @@ from millstream_server.storage.model.snapshot import Snapshot
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
-
-# The suffix for the folder of a corrupt log. Only an operator removes such a folder.
-DAMAGED_SUFFIX = ".damaged"
 
 
 class RecoveryProgress(Struct, frozen=True):
@@ -386,10 +385,8 @@ class LogDirectory:
         name = log.key.folder_name
         log.is_moving = True
         try:
-            number = 0
             suffix = DAMAGED_SUFFIX if damaged else DELETED_SUFFIX
-            while self._files.exists(aside := f"{log.path}.{number}{suffix}"):
-                number += 1
+            aside = unused_path(self._files, log.path, suffix)
             self._files.rename(log.path, aside)
         except OSError as error:
             # The folder was not renamed. The log stays registered, so a corrupt log stays offline.
@@ -409,10 +406,11 @@ class LogDirectory:
         self.save_checkpoints()
         return True
 
-    def truncate_corrupt_log(self, topic_id: bytes, partition: int) -> Log:
+    def truncate_corrupt_log(self, topic_id: bytes, partition: int) -> tuple[Log, str]:
         """Durably truncate a corrupt log at the first corrupt batch, and bring it back online.
+        Return the log, and the folder with the removed files, or "" if none was removed.
 
-        All later records are lost, so call this only at an operator's request (invariant 34). It
+        All later records leave the log, so call this only at an operator's order (invariant 34). It
         reads the whole log. Call it on the same thread as ``create_log``. Raises KeyError,
         DiskFullError and DirectoryOfflineError.
         """
@@ -421,6 +419,9 @@ class LogDirectory:
         name = old.key.folder_name
         known = self._offsets.get(name)
         try:
+            # Without a marker, the next start would accept a half-truncated log as intact.
+            text = f"the verification of {old.path} was interrupted"
+            self._mark_corrupt(old, LogDamagedError(text, offset=old.start_offset, path=old.path))
             # Lower the recovery point first, because it asserts that the bytes below it are valid.
             if known is not None:
                 self._offsets.put(name, CheckpointedOffsets(known.start_offset, known.start_offset))
@@ -433,14 +434,13 @@ class LogDirectory:
                 self._epochs.get(name),
                 clean=False,
                 truncate_corrupt=True,
-                corrupt_path=old.failure.path if isinstance(old.failure, LogDamagedError) else "",
             ).run()
         except OSError as error:
             raise self.health.error_for("truncating a corrupt log", error) from error
         old.retire()
         log = self._adopt(old.key, old.config, recovered)
         self.save_checkpoints()
-        return log
+        return log, recovered.damaged_folder
 
     # -- epochs, checkpoints and shutdown ---------------------------------------------------------
     def record_node_epoch(self, epoch: int) -> None:
@@ -469,11 +469,14 @@ class LogDirectory:
         if not isinstance(log.failure, LogDamagedError):
             return
         try:
-            marker = read_marker(self._files, log.path)
-            if marker is None or marker.corruption is None:
-                mark_corrupt(self._files, log.path, log.failure)
+            self._mark_corrupt(log, log.failure)
         except OSError as error:
             raise self.health.error_for("marking a log as corrupt", error) from error
+
+    def _mark_corrupt(self, log: Log, corruption: LogDamagedError) -> None:
+        marker = read_marker(self._files, log.path)
+        if marker is None or marker.corruption is None:
+            mark_corrupt(self._files, log.path, corruption)
 
     def begin_epochs(self, histories: Mapping[Log, EpochHistory]) -> None:
         """Durably save the histories from ``LogFiles.epochs_with``, all in one write (invariant 9).

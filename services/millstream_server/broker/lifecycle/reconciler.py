@@ -300,16 +300,19 @@ class Reconciler:
         """Truncate the log where the corruption starts, and reopen the intact part."""
         key = (topic.topic_id, state.number)
         error = str(replica.log.failure or "no corruption was detected since the broker started")
-        log = await run_job(
+        log, damaged_folder = await run_job(
             self._upkeep, partial(self._context.directory.truncate_corrupt_log, *key)
         )
-        _log.error(
-            "corrupt log truncated at an operator's request, later records are lost",
-            **self._log_fields(key),
-            reason=error,
-            start_offset=log.start_offset,
-            end_offset=log.end_offset,
-        )
+        fields = self._log_fields(key)
+        fields.update(reason=error, start_offset=log.start_offset, end_offset=log.end_offset)
+        if damaged_folder:
+            _log.error(
+                "corrupt log truncated at an operator's request, the removed files were set aside",
+                **fields,
+                path=damaged_folder,
+            )
+        else:
+            _log.warning("log reopened at an operator's request, no file was removed", **fields)
         self._damage_known.pop(key, None)
         self._drop(replica)
         return await self._open(topic, state)
@@ -336,6 +339,8 @@ class Reconciler:
             log = await run_job(self._upkeep, partial(directory.create_log, *key, config))
         else:
             log.configure(config)
+        if isinstance(log.failure, LogDamagedError):
+            _log.error("log is offline", **self._log_fields(key), reason=str(log.failure))
         replica = Replica(
             Partition(topic.topic_id, topic.name, state.number, self._node_id),
             log,

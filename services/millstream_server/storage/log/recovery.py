@@ -18,7 +18,8 @@ A log that is marked as corrupt stays offline. A log that is marked as truncated
 earlier recovery that was not reported to the controller (see ``recovery_marker.py``).
 
 A corrupt log is truncated at the corruption only when an operator requests it. Recovery then
-verifies the whole log.
+verifies the whole log, including its Parquet files, so a log whose files were restored loses
+nothing. The truncated files are kept in a ``DamagedFolder``.
 """
 
 from collections.abc import Callable, Iterator
@@ -41,6 +42,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     read_marker,
     remove_marker,
 )
+from millstream_server.storage.log.damaged_folder import DamagedFolder
 from millstream_server.storage.log.log_files import LogState
 from millstream_server.storage.log.segment_listing import SegmentListing
 from millstream_server.storage.log.segment_split import complete_split
@@ -81,6 +83,8 @@ class RecoveredLog(Struct, frozen=True):
     # The path of an older version's epoch checkpoint. Remove it once its content is saved
     # elsewhere.
     old_epochs_path: str | None = None
+    # The folder with the files that a requested truncation removed, if there are any.
+    damaged_folder: str = ""
 
 
 class LogRecovery:
@@ -96,7 +100,6 @@ class LogRecovery:
         *,
         clean: bool,
         truncate_corrupt: bool = False,
-        corrupt_path: str = "",
         report: Callable[[int], None] = lambda _: None,
         before_truncate: Callable[[], None] = lambda: None,
     ) -> None:
@@ -105,8 +108,7 @@ class LogRecovery:
         ``offsets`` and ``epochs`` are None if the log is new or its checkpoints were lost.
         ``report`` is called with the number of newly scanned bytes. ``before_truncate`` is called
         before a torn tail is truncated. ``truncate_corrupt`` means that an operator has requested
-        truncation at the first corrupt batch. ``corrupt_path`` is then the file that took the log
-        offline.
+        truncation at the first corrupt batch.
         """
         self._files = files
         self._folder = folder
@@ -114,7 +116,7 @@ class LogRecovery:
         self._offsets = offsets
         self._clean = clean and offsets is not None
         self._truncate_corrupt = truncate_corrupt
-        self._corrupt_name = corrupt_path.rpartition("/")[2]
+        self._damaged = DamagedFolder(files, folder)
         self._listing = SegmentListing(files, folder, ())
         self._report = report
         self._before_truncate = before_truncate
@@ -169,6 +171,7 @@ class LogRecovery:
             self._truncated_bytes,
             self._lost_tail,
             self._old_epochs_path,
+            self._damaged.path,
         )
 
     # -- loading the files ------------------------------------------------------------------------
@@ -396,8 +399,7 @@ class LogRecovery:
     ) -> Iterator[PlacedBatch]:
         """Yield the batches up to the end offset in a sealed segment's name. Any later bytes remain
         from an interrupted truncation."""
-        is_corrupt = segment.parquet_path == f"{self._folder}/{self._corrupt_name}"
-        if is_corrupt or self._listing.lacks_parquet_file(segment):
+        if self._truncate_corrupt and not segment.has_intact_rows():
             raise CorruptSegmentError(0, "the Parquet file is missing or corrupt")
         while self._end_offset < segment.name.end_offset:
             if (placed := next(batches, None)) is None:
@@ -415,6 +417,7 @@ class LogRecovery:
         """Handle an invalid batch at the position where ``_end_offset`` should begin. Truncates a
         torn tail, and raises an error for corruption."""
         if self._truncate_corrupt:
+            self._set_aside(number, position)
             self._truncate(number, position)
             return
         invalid, begin = self._segments[number], position
@@ -433,6 +436,19 @@ class LogRecovery:
         self._lost_tail = True
         self._truncate(number, position)
 
+    def _set_aside(self, number: int, position: int) -> None:
+        """Keep the records that ``_truncate`` is about to remove."""
+        invalid, *later = self._segments[number:]
+        self._damaged.move(path for segment in reversed(later) for path in segment.paths)
+        if isinstance(invalid, SealedSegment) and self._end_offset < invalid.name.end_offset:
+            self._damaged.copy(invalid.store.path)
+            if position:
+                self._damaged.copy(invalid.parquet_path)
+            else:
+                self._damaged.move([invalid.parquet_path])
+        elif position < invalid.store.size:
+            self._damaged.copy(invalid.store.path)
+
     def _truncate(self, number: int, position: int) -> None:
         for segment in reversed(self._segments[number + 1 :]):
             self._truncated_bytes += segment.store.size
@@ -448,6 +464,8 @@ class LogRecovery:
         segments = SegmentList(self._files, self._folder, self._segments)
         segments.roll_if_sealed()
         self._segments = list(segments.all)
+        if self._truncate_corrupt:  # A Parquet file may have lost its outline.
+            self._damaged.move(self._listing.orphan_paths(self._segments))
         self._listing.remove_orphans(self._segments)
         for segment in self._segments[:-1]:
             if isinstance(segment, SealedSegment):

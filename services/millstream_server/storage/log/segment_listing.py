@@ -77,6 +77,10 @@ class SegmentListing:
             with suppress(FileNotFoundError):
                 self._files.remove(f"{self._folder}/{file_name}")
 
+    def orphan_paths(self, segments: Sequence[Segment]) -> list[str]:
+        """Return the files that ``remove_orphans`` would remove."""
+        return [f"{self._folder}/{file_name}" for file_name in self._orphans(segments)]
+
     def _orphans(self, segments: Sequence[Segment]) -> dict[str, SegmentName]:
         used = {path for segment in segments for path in segment.paths}
         return {

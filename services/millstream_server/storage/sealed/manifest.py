@@ -15,9 +15,12 @@ and manifest fields without a new format version, if it is safe to ignore them.
 """
 
 import struct
+from collections.abc import Iterable
 from hashlib import sha256
+from itertools import accumulate
 from typing import NamedTuple, Protocol
 
+import google_crc32c
 from msgspec import Struct, msgpack
 
 from millstream.record import CorruptBatchError
@@ -148,6 +151,37 @@ def read_tail(file: RangeReader, trailer: Trailer) -> tuple[Manifest, bytes]:
 def read_manifest(file: RangeReader) -> Manifest:
     """Return the verified manifest of a file. Raises the errors of ``read_tail``."""
     return read_tail(file, read_trailer(file))[0]
+
+
+def verify_checksums(file: RangeReader) -> Manifest:
+    """Verify every byte of a file, and return its manifest. Raises the errors of ``read_tail``."""
+    manifest = read_manifest(file)
+    verify_start(file)
+    for group in manifest.groups:
+        read_chunks(file, group, range(len(group.chunks) // CHUNK.size))
+    return manifest
+
+
+def verify_start(file: RangeReader) -> None:
+    """Check the first bytes of a file, which only other Parquet readers need."""
+    if file.read(0, len(MAGIC)) != MAGIC:
+        raise CorruptFileError("the file does not begin like a Parquet file")
+
+
+def read_chunks(file: RangeReader, group: RowGroup, leaves: Iterable[int]) -> dict[int, bytes]:
+    """Read and verify column chunks, and return them by their positions."""
+    lengths, checksums = zip(*CHUNK.iter_unpack(group.chunks), strict=True)
+    positions = [*accumulate(lengths, initial=group.position)]
+    chunks = {}
+    for leaf in leaves:
+        position = positions[leaf]
+        chunks[position] = read_exactly(file, position, lengths[leaf])
+        if google_crc32c.value(chunks[position]) != checksums[leaf]:
+            raise CorruptFileError(
+                f"the checksum of the column chunk at byte {position} does not match, in the "
+                f"rows from offset {group.first_offset}"
+            )
+    return chunks
 
 
 def read_exactly(file: RangeReader, position: int, length: int) -> bytes:

@@ -11,11 +11,19 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 
 from millstream_server.storage.sealed.jobs import SealedPaths
-from millstream_server.storage.sealed.manifest import CorruptFileError, read_manifest
+from millstream_server.storage.sealed.manifest import (
+    CorruptFileError,
+    read_manifest,
+    verify_checksums,
+)
 from millstream_server.storage.sealed.placeholders import is_placeholder
 from millstream_server.storage.segment.names import PARQUET_SUFFIX, SEARCH_INDEX_SUFFIX, SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
-from millstream_server.storage.segment.scan import UnreadableFileError, walk_headers
+from millstream_server.storage.segment.scan import (
+    CorruptSegmentError,
+    UnreadableFileError,
+    walk_headers,
+)
 from millstream_server.storage.segment.segment import Segment
 
 
@@ -103,6 +111,29 @@ class SealedSegment(Segment):
                 manifest.parser_version,
             )
         return self._rows
+
+    def has_intact_rows(self) -> bool:
+        """Return True if the Parquet file passes all checksums, and its manifest fits the outline.
+        Raises NewerFormatError and OSError."""
+        try:
+            with closing(self._files.open(self.parquet_path, read_only=True)) as file:
+                file.drop_cache()
+                groups = verify_checksums(file).groups
+        except (CorruptFileError, FileNotFoundError):
+            return False
+        rows_left = sum(group.row_count for group in groups)
+        # The rows before a corrupt part of the outline remain usable.
+        with self.store.reading() as file, suppress(CorruptSegmentError):
+            for header, _, _ in walk_headers(file, 0, self.store.size):
+                if is_placeholder(header) and header.record_count:
+                    rows_left -= header.record_count
+                    if (
+                        rows_left < 0
+                        or header.next_offset <= groups[0].first_offset
+                        or header.base_offset >= groups[-1].next_offset
+                    ):
+                        return False
+        return True
 
     def has_records_below(self, offset: int) -> bool:
         """Return True if the files may contain a record below an offset. Raises

@@ -84,7 +84,7 @@ def test_a_crash_during_a_restart_leaves_the_old_log_or_the_new_one() -> None:
 
 
 def check_operator_can_truncate(appender: Appender, end_offset: int) -> None:
-    log = appender.directory.truncate_corrupt_log(TOPIC_ID, 0)
+    log, _ = appender.directory.truncate_corrupt_log(TOPIC_ID, 0)
     assert (log.failure, log.end_offset) == (None, end_offset)
     append_lines(appender, 1)
     assert stray_files(appender) == []
@@ -112,6 +112,72 @@ def test_a_missing_file_takes_the_log_offline(
     # Without its first segment, a log begins at the second one.
     lacks_first = number == 0 and suffixes != (".parquet",)
     check_operator_can_truncate(again, 30 if lacks_first else 10 * number)
+
+
+@pytest.mark.parametrize("kind", ["parquet", "outline"])
+@pytest.mark.parametrize("number", range(3))
+def test_a_restored_file_is_not_truncated(number: int, kind: str) -> None:
+    appender = sealed_log(3)
+    rows, path = (
+        rows_of(appender.log),
+        getattr(appender.log.segments.all[number].sealed_paths, kind),
+    )
+    appender.files.rename(path, f"{appender.path}/away")
+    reopened(appender).directory.close()
+    appender.files.rename(f"{appender.path}/away", path)
+    log, damaged_folder = reopened(appender).directory.truncate_corrupt_log(TOPIC_ID, 0)
+    assert (rows_of(log), damaged_folder) == (rows, "")
+
+
+def test_a_plain_segment_is_copied_before_it_is_truncated() -> None:
+    appender = sealed_log(1)
+    append_lines(appender, 3)
+    files, active = appender.files, appender.log.segments.active
+    appender.directory.close()
+    files.rot(active.store.path, -1, 1, cached=False)
+    content = files.open(active.store.path).read(0, active.size)
+    _, folder = reopened(appender).directory.truncate_corrupt_log(TOPIC_ID, 0)
+    assert files.open(f"{folder}/{active.name.stem}.log").read(0, active.size) == content
+
+
+def test_the_file_of_another_segment_does_not_count_as_restored() -> None:
+    appender = sealed_log(3)
+    _, second, third, _ = appender.log.segments.all
+    appender.files.rename(third.parquet_path, second.parquet_path)
+    check_operator_can_truncate(reopened(appender), 10)
+
+
+@pytest.mark.parametrize("kind", ["parquet", "outline"])
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_a_requested_truncation_keeps_the_removed_files_despite_a_kill(
+    is_missing: bool, kind: str
+) -> None:
+    appender = sealed_log(3)
+    append_lines(appender, 1)
+    _, second, third, active = appender.log.segments.all
+    files, path = appender.files, getattr(second.sealed_paths, kind)
+    appender.directory.close()
+    if is_missing:
+        files.remove(path)
+        files.sync_directory(appender.folder)
+    else:
+        files.rot(path, -1, 1, cached=False)
+    removed = (second.parquet_path, third.parquet_path, third.store.path, active.store.path)
+    expected = {path.rpartition("/")[2] for path in removed if files.exists(path)}
+    directory, disks = reopened(appender).directory, [files]
+    # A power failure in `MemoryFiles` would tear a rename between two folders, so it comes last.
+    files.before = lambda operation: disks.append(files.copy()) if operation in CHANGES else None
+    directory.truncate_corrupt_log(TOPIC_ID, 0)
+    files.before = None
+    files.power_loss()
+    for disk in disks:
+        Appender(disk).directory.truncate_corrupt_log(TOPIC_ID, 0)
+        assert expected <= {
+            name
+            for folder in disk.list_directory(appender.path)
+            if folder.endswith(".damaged")
+            for name in disk.list_directory(f"{appender.path}/{folder}")
+        }
 
 
 def test_a_missing_outline_is_noticed_after_a_plain_segment() -> None:
