@@ -6,6 +6,7 @@ import stat
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from operator import itemgetter
 from typing import Annotated, Any
 
 import typer
@@ -28,6 +29,7 @@ from millstream_server.cli.segments.inspection import InspectedBatch, inspect_se
 from millstream_server.cli.segments.records import batch_records
 from millstream_server.cli.segments.sealed import SealedFiles, outline_of, paths_of, without_outline
 from millstream_server.runtime.text.time_formats import format_timestamp
+from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.markers import is_marker, read_marker
 from millstream_server.storage.sealed.placeholders import is_placeholder
 from millstream_server.storage.segment.names import (
@@ -171,18 +173,20 @@ def verify(
                 _verify_sealed(path, row)
             before += row["bytes"]
             rows.append(row)
+    for folder in filter(os.path.isdir, files):
+        for path in without_outline(folder):
+            if _is_leftover(path, rows):
+                output.note(f"{path} remains from an unfinished rewrite, and was not verified")
+            else:
+                rows.append(_lost_outline(path))
+    if not compacted and all(map(os.path.isdir, files)):
+        _note_gaps(rows)
     output.show(rows, Table(_VERIFY_COLUMNS, rows))
     for row in rows:
         if row.get("needsRefresh"):
             output.note(
                 f"{row['file']}: the search index is missing, corrupt or outdated; the records are "
                 "intact, and a broker rebuilds the index"
-            )
-    for folder in filter(os.path.isdir, files):
-        for path in without_outline(folder):
-            output.note(
-                f"{path} has no outline, and was not verified: either the outline is lost, or the "
-                "file remains from an unfinished rewrite or deletion"
             )
     corrupt = [row for row in rows if row["problemCount"]]
     for row in corrupt:
@@ -246,6 +250,51 @@ def _verify_sealed(path: str, row: dict[str, Any]) -> None:
         problem, row["needsRefresh"] = SealedFiles(path).verify()
     if problem:
         row["problemCount"], row["problems"] = 1, [problem]
+
+
+def _offsets_in_name(path: str) -> tuple[int, int]:
+    name = SegmentName.parse(os.path.basename(path).partition(".")[0])
+    assert name is not None
+    return name.base_offset, name.end_offset
+
+
+def _is_leftover(parquet_path: str, rows: Sequence[dict[str, Any]]) -> bool:
+    """Return True if another segment has offsets of a Parquet file that lacks an outline."""
+    base, end = _offsets_in_name(parquet_path)
+    return any(
+        row["firstOffset"] < end and base < row["nextOffset"]
+        for row in rows
+        if row["batches"] and os.path.dirname(row["file"]) == os.path.dirname(parquet_path)
+    )
+
+
+def _lost_outline(parquet_path: str) -> dict[str, Any]:
+    base, end = _offsets_in_name(parquet_path)
+    return {
+        "file": parquet_path,
+        "batches": 0,
+        "records": 0,
+        "bytes": os.path.getsize(parquet_path),
+        "firstOffset": base,
+        "nextOffset": end,
+        "problemCount": 1,
+        "problems": [f"the outline is missing, and no segment has offsets {base} to {end - 1}"],
+    }
+
+
+def _note_gaps(rows: Sequence[dict[str, Any]]) -> None:
+    """Add a problem to each segment of a log's folder whose predecessor is missing."""
+    ends: dict[str, int] = {}
+    for row in sorted(rows, key=itemgetter("file")):
+        folder = os.path.dirname(os.path.abspath(row["file"]))
+        base, _ = _offsets_in_name(row["file"])
+        end = ends.pop(folder, base)
+        if row["problemCount"] or LogKey.of_folder(os.path.basename(folder)) is None:
+            continue
+        ends[folder] = max(end, row["nextOffset"] or base)
+        if end < base:
+            problem = f"the preceding segment, for offsets {end} to {base - 1}, is missing"
+            row["problemCount"], row["problems"] = 1, [problem]
 
 
 def _is_outline(path: str) -> bool:

@@ -172,7 +172,9 @@ class Output:
         title = Text(visible(table.title), "table.title")
         drawn = RichTable(title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False)
         for column in columns:
-            drawn.add_column(column.title, justify="right" if column.right else "left")
+            drawn.add_column(
+                column.title, justify="right" if column.right else "left", overflow="fold"
+            )
         for row in cells:
             drawn.add_row(*(Text(cell) for cell in row))
         Console(file=self.stdout, no_color=not self.color, highlight=False).print(drawn)

@@ -9,6 +9,7 @@ import pytest
 from millstream_server.cli.main import main
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.compacting import keyed_batch
+from tests.fakes.sealed_logs import UNMERGED
 from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender
 from tests.fakes.transactional_logs import marker, transactional
@@ -87,7 +88,35 @@ def test_a_missing_outline_is_reported(run, log, paths):
     code, _, notes = run("verify", paths.parquet)
     assert code == 1
     assert f"there is no file {paths.outline}" in notes
-    assert f"{paths.parquet} has no outline" in run("verify", log.path)[2]
+    code, _, notes = run("verify", log.path)
+    assert code == 1
+    assert f"{paths.parquet}: the outline is missing" in notes
+
+
+def test_the_output_of_an_unfinished_rewrite_is_no_failure(run, log):
+    name = log.segments.all[0].name
+    Path(log.path, name._replace(round=name.round + 1).stem + ".parquet").touch()
+    code, _, notes = run("verify", log.path)
+    assert code == 0
+    assert "unfinished rewrite" in notes
+
+
+def test_a_missing_segment_is_reported(run, log):
+    seal(log, UNMERGED)
+    for path in log.segments.all[1].paths:
+        Path(path).unlink(missing_ok=True)
+    code, _, notes = run("verify", log.path)
+    assert code == 1
+    assert "offsets 6 to 6, is missing" in notes
+
+
+@pytest.mark.parametrize("command", ["verify", "dump"])
+def test_a_narrow_terminal_shortens_no_value(run, log, monkeypatch, command):
+    monkeypatch.setenv("COLUMNS", "110")
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    printed = run(command, log.path)[1]
+    assert "─" in printed
+    assert "…" not in printed
 
 
 def test_a_corrupt_search_index_is_noted_but_is_no_failure(run, log, paths):
