@@ -4,6 +4,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -50,16 +51,22 @@ def terminal(cluster: LocalCluster, tmp_path: Path) -> Iterator[Terminal]:
         yield terminal
 
 
-def test_duckdb_reads_the_sealed_files(terminal: Terminal) -> None:
-    [recipe] = examples(ROOT / "docs/operating/log-storage.md")
-    terminal.check(recipe)
-
-
-def test_describe_shows_the_saving_and_the_files(terminal: Terminal, tmp_path: Path) -> None:
+def test_duckdb_reads_the_files_that_describe_shows(terminal: Terminal, tmp_path: Path) -> None:
     terminal.check(Example("", "", "sh", "millstream topic describe logs > described"))
     *_, saving, files = (tmp_path / "described").read_text().splitlines()
-    assert re.fullmatch(r"all replicas: .+ sealed into .+ \(\d\d?%\), 0 bytes not sealed", saving)
-    assert list((tmp_path / "millstream-data/log").glob(files.removeprefix("sealed files: ")))
+    assert re.fullmatch(
+        r"available replicas: .+ sealed into .+ \(\d\d?%\), 0 bytes not sealed", saving
+    )
+    pattern = files.removeprefix("sealed files: ")
+    file = next((tmp_path / "millstream-data/log").glob(pattern))
+    for suffix in ("damaged", "deleted"):
+        aside = Path(f"{file.parent}.0.{suffix}")
+        aside.mkdir()
+        (aside / file.name).hardlink_to(file)
+    [recipe] = examples(ROOT / "docs/operating/log-storage.md")
+    code = re.sub("[0-9a-f]{32}", pattern[:32], recipe.code)
+    assert pattern in code
+    terminal.check(replace(recipe, code=code))
 
 
 def test_a_broker_serves_sealed_records_without_loading_pyarrow_or_numpy(
