@@ -187,8 +187,8 @@ def _saving(topic: dict[str, Any]) -> list[str]:
     sealed = f"{format_size(record_bytes)} sealed into {format_size(disk_bytes)}"
     unsealed = f"{format_size(topic['unsealedBytes'])} not sealed"
     return [
-        f"all replicas: {sealed} ({disk_bytes / max(1, record_bytes):.0%}), {unsealed}",
-        f"sealed files: {b64decode(topic['topicId']).hex()}-*/*.parquet",
+        f"available replicas: {sealed} ({disk_bytes / max(1, record_bytes):.0%}), {unsealed}",
+        f"sealed files: {b64decode(topic['topicId']).hex()}-*[0-9]/*.parquet",
     ]
 
 
