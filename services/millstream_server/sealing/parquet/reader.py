@@ -2,14 +2,12 @@
 
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from functools import cached_property
 from io import RawIOBase
-from itertools import accumulate
 from operator import attrgetter
 from typing import Generic, NamedTuple, TypeVar
 
-import google_crc32c
 import pyarrow as pa
 import pyarrow.parquet as pq
 
@@ -20,13 +18,13 @@ from millstream_server.sealing.rows.schema import Rows
 from millstream_server.storage.sealed.manifest import (
     CHUNK,
     MAGIC,
-    CorruptFileError,
     Manifest,
     RangeReader,
     Trailer,
-    read_exactly,
+    read_chunks,
     read_tail,
     read_trailer,
+    verify_start,
 )
 
 T = TypeVar("T")
@@ -139,7 +137,7 @@ class SealedFile:
         leaves = sorted(leaf for name in needed for leaf in footer.leaves[name])
         try:
             for group in groups:
-                footer.source.chunks |= self._chunks(group, leaves)
+                footer.source.chunks |= read_chunks(self._file, self.groups[group], leaves)
             table = footer.parquet.read_row_groups(groups, needed, use_threads=False)
         finally:
             footer.source.chunks = {}
@@ -157,34 +155,17 @@ class SealedFile:
 
     def verify_start(self) -> None:
         """Check the first bytes of the file, which only other Parquet readers need."""
-        if self._file.read(0, len(MAGIC)) != MAGIC:
-            raise CorruptFileError("the file does not begin like a Parquet file")
+        verify_start(self._file)
 
     def read_encoded(self, group: int) -> bytes:
         """Verify and return all bytes of a row group."""
         leaves = range(len(self.groups[group].chunks) // CHUNK.size)
-        return b"".join(self._chunks(group, leaves).values())
+        return b"".join(read_chunks(self._file, self.groups[group], leaves).values())
 
     def _footer(self) -> _Footer:
         """Parse the footer on demand, because the index lets most searches skip most files."""
         trailer = self._trailer
         return self._cache.footers.get(trailer, lambda: _read_footer(self._file, trailer))
-
-    def _chunks(self, number: int, leaves: Iterable[int]) -> dict[int, bytes]:
-        """Read and verify column chunks, and return them by their positions."""
-        group = self.groups[number]
-        lengths, checksums = zip(*CHUNK.iter_unpack(group.chunks), strict=True)
-        positions = [*accumulate(lengths, initial=group.position)]
-        chunks = {}
-        for leaf in leaves:
-            position = positions[leaf]
-            chunks[position] = read_exactly(self._file, position, lengths[leaf])
-            if google_crc32c.value(chunks[position]) != checksums[leaf]:
-                raise CorruptFileError(
-                    f"the checksum of the column chunk at byte {position} does not match, in the "
-                    f"rows from offset {group.first_offset}"
-                )
-        return chunks
 
 
 def _read_manifest(file: RangeReader, trailer: Trailer) -> tuple[Manifest, int]:
