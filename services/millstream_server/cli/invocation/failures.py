@@ -43,6 +43,8 @@ _ADVICE = {
 }
 # The messages about these settings already say what to do.
 _LOGIN_SETTING = re.compile(r"\b(token|password|username|credentials|certificate|ssl\.|security\.)")
+# A producer's timeout names the error of its last attempt.
+_REJECTION = re.compile(r"failed with (?!TIMED_OUT|UNAVAILABLE)([A-Z_]+)\b")
 
 
 class CommandError(Exception):
@@ -98,7 +100,12 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str, suggestion: st
     text = _flat(error.message or error.code.lower().replace("_", " ")).rstrip(".")
     if "quota" in error.details:
         return f"{text}; `millstream quota list` shows the quotas"
+    if "free up disk space" in text:  # The broker has already said what to do.
+        return text
     if error.code == "TIMED_OUT":
+        if rejection := _REJECTION.search(text):
+            advice = _ADVICE.get(rejection[1], "`millstream health` shows the cluster's problems")
+            return f"{text}; {advice}"
         return f"{text}; the cluster did not respond in time; try again, or raise --timeout"
     if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
         return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"

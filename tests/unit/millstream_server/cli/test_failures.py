@@ -1,8 +1,11 @@
 """Exit codes and messages for the SDK's errors."""
 
+from unittest.mock import Mock
+
 import pytest
 
 import millstream
+from millstream._producer.receipt import unsettled
 from millstream_server.cli.invocation.failures import exit_code_of, sentence_of
 
 
@@ -30,6 +33,20 @@ def test_every_sentence_is_one_line_that_says_what_to_do():
     )
     assert "start one with `millstream up`" in sentence_of(millstream.UnavailableError(""), "a:1")
     assert "raise --timeout" in sentence_of(millstream.TimedOutError("no answer"), "a:1")
+
+
+@pytest.mark.parametrize(
+    ("cause", "ending"),
+    [
+        (millstream.DiskFullError("full"), "or reduce the retention"),
+        (millstream.DiskFullError("full: free up disk space"), "free up disk space"),
+        (millstream.NotEnoughReplicasError("few"), "shows the cluster's problems"),
+        (millstream.UnavailableError("down"), "raise --timeout"),
+    ],
+)
+def test_a_timeout_after_rejections_has_the_advice_of_the_rejection(cause, ending):
+    error = unsettled("not acknowledged", [Mock(done=False, throttled=None, last_failure=cause)])
+    assert sentence_of(error, "a:1").endswith(ending)
 
 
 def test_a_question_stays_a_question():

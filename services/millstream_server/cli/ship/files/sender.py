@@ -105,12 +105,13 @@ class Sender:
             receipts, size, done = self._pending[0]
             while receipts:
                 try:
-                    error = receipts[-1].exception(timeout_s) or receipts[-1].batch.error
+                    # Only the oldest batch is sure to have been sent, and to know why it waits.
+                    error = receipts[0].exception(timeout_s) or receipts[0].batch.error
                 except TimedOutError as reason:
                     return reason
                 if error is not None:
                     raise error
-                receipts.pop()
+                receipts.pop(0)
             self._pending.popleft()
             self._pending_bytes -= size
             self._progressed_s, timeout_s = monotonic(), 0
