@@ -59,7 +59,7 @@ COMMANDS: Sequence[Command | Group] = (
             Command("describe", "topic:describe", Access.READ, ("show",)),
             Command("delete", "topic:delete", Access.CONFIRM, ("rm",)),
             Command("add-partitions", "topic:add_partitions", Access.WRITE),
-            Command("trim", "topic:trim", Access.CONFIRM, ("delete-records",)),
+            Command("trim", "trim:trim", Access.CONFIRM, ("delete-records",)),
             Command(
                 "describe-config",
                 "topic_config:describe_config",

@@ -721,9 +721,12 @@ type ReplicaUsage struct {
 	// Records by which the replica is behind the leader's log end offset, according to the leader. Unset: unknown.
 	LagRecords *uint64 `protobuf:"varint,3,opt,name=lag_records,json=lagRecords,proto3,oneof" json:"lag_records,omitempty"`
 	// Milliseconds since the replica was last caught up, according to the leader. Unset: unknown.
-	LagMs         *uint64 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LagMs *uint64 `protobuf:"varint,4,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// True if the replica's files may still contain records below the partition's log start offset. Unset: the request names no
+	// topics, or the broker did not respond or is too old to report this.
+	StoresDeletedRecords *bool `protobuf:"varint,5,opt,name=stores_deleted_records,json=storesDeletedRecords,proto3,oneof" json:"stores_deleted_records,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *ReplicaUsage) Reset() {
@@ -782,6 +785,13 @@ func (x *ReplicaUsage) GetLagMs() uint64 {
 		return *x.LagMs
 	}
 	return 0
+}
+
+func (x *ReplicaUsage) GetStoresDeletedRecords() bool {
+	if x != nil && x.StoresDeletedRecords != nil {
+		return *x.StoresDeletedRecords
+	}
+	return false
 }
 
 // Requests the disks and the traffic of the brokers.
@@ -1349,17 +1359,19 @@ const file_millstream_v1_monitoring_service_proto_rawDesc = "" +
 	"\x0ehigh_watermark\x18\x03 \x01(\x04H\x01R\rhighWatermark\x88\x01\x01\x127\n" +
 	"\breplicas\x18\x04 \x03(\v2\x1b.millstream.v1.ReplicaUsageR\breplicasB\x13\n" +
 	"\x11_log_start_offsetB\x11\n" +
-	"\x0f_high_watermark\"\xb7\x01\n" +
+	"\x0f_high_watermark\"\x8d\x02\n" +
 	"\fReplicaUsage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\rR\x06nodeId\x12\"\n" +
 	"\n" +
 	"size_bytes\x18\x02 \x01(\x04H\x00R\tsizeBytes\x88\x01\x01\x12$\n" +
 	"\vlag_records\x18\x03 \x01(\x04H\x01R\n" +
 	"lagRecords\x88\x01\x01\x12\x1a\n" +
-	"\x06lag_ms\x18\x04 \x01(\x04H\x02R\x05lagMs\x88\x01\x01B\r\n" +
+	"\x06lag_ms\x18\x04 \x01(\x04H\x02R\x05lagMs\x88\x01\x01\x129\n" +
+	"\x16stores_deleted_records\x18\x05 \x01(\bH\x03R\x14storesDeletedRecords\x88\x01\x01B\r\n" +
 	"\v_size_bytesB\x0e\n" +
 	"\f_lag_recordsB\t\n" +
-	"\a_lag_ms\"\x1c\n" +
+	"\a_lag_msB\x19\n" +
+	"\x17_stores_deleted_records\"\x1c\n" +
 	"\x1aDescribeBrokerUsageRequest\"S\n" +
 	"\x1bDescribeBrokerUsageResponse\x124\n" +
 	"\abrokers\x18\x01 \x03(\v2\x1a.millstream.v1.BrokerUsageR\abrokers\"\x99\x02\n" +

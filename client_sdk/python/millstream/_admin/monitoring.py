@@ -125,6 +125,7 @@ def _partition(partition: pb.PartitionUsage) -> PartitionUsage:
                 _optional(replica, "size_bytes"),
                 _optional(replica, "lag_records"),
                 _optional(replica, "lag_ms"),
+                _optional(replica, "stores_deleted_records"),
             )
             for replica in partition.replicas
         ),
@@ -159,5 +160,5 @@ def _group(group: group_pb.GroupLag) -> GroupLag:
     )
 
 
-def _optional(message: Any, field: str) -> int | None:
+def _optional(message: Any, field: str) -> Any:
     return getattr(message, field) if message.HasField(field) else None

@@ -44,12 +44,17 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaUsage:
-    """The size of a replica, and its lag behind the leader. Unknown values are None."""
+    """The size of a replica, and its lag behind the leader. Unknown values are None.
+
+    ``stores_deleted_records`` is True until deleted records have left the replica's files. It is
+    known only for topics that the call names.
+    """
 
     node_id: int
     size_bytes: int | None
     lag_records: int | None
     lag_ms: int | None
+    stores_deleted_records: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -390,6 +390,7 @@ class ReplicaUsage(_message.Message):
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
     LAG_RECORDS_FIELD_NUMBER: _builtins.int
     LAG_MS_FIELD_NUMBER: _builtins.int
+    STORES_DELETED_RECORDS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the broker."""
     size_bytes: _builtins.int
@@ -398,6 +399,10 @@ class ReplicaUsage(_message.Message):
     """Records by which the replica is behind the leader's log end offset, according to the leader. Unset: unknown."""
     lag_ms: _builtins.int
     """Milliseconds since the replica was last caught up, according to the leader. Unset: unknown."""
+    stores_deleted_records: _builtins.bool
+    """True if the replica's files may still contain records below the partition's log start offset. Unset: the request names no
+    topics, or the broker did not respond or is too old to report this.
+    """
     def __init__(
         self,
         *,
@@ -405,10 +410,11 @@ class ReplicaUsage(_message.Message):
         size_bytes: _builtins.int | None = ...,
         lag_records: _builtins.int | None = ...,
         lag_ms: _builtins.int | None = ...,
+        stores_deleted_records: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "_size_bytes", b"_size_bytes", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "_size_bytes", b"_size_bytes", "_stores_deleted_records", b"_stores_deleted_records", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "size_bytes", b"size_bytes", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "_size_bytes", b"_size_bytes", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "node_id", b"node_id", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms", "_lag_records", b"_lag_records", "_size_bytes", b"_size_bytes", "_stores_deleted_records", b"_stores_deleted_records", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "node_id", b"node_id", "size_bytes", b"size_bytes", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__lag_ms: _TypeAlias = _typing.Literal["lag_ms"]  # noqa: Y015
     _WhichOneofArgType__lag_ms: _TypeAlias = _typing.Literal["_lag_ms", b"_lag_ms"]  # noqa: Y015
@@ -416,12 +422,16 @@ class ReplicaUsage(_message.Message):
     _WhichOneofArgType__lag_records: _TypeAlias = _typing.Literal["_lag_records", b"_lag_records"]  # noqa: Y015
     _WhichOneofReturnType__size_bytes: _TypeAlias = _typing.Literal["size_bytes"]  # noqa: Y015
     _WhichOneofArgType__size_bytes: _TypeAlias = _typing.Literal["_size_bytes", b"_size_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__stores_deleted_records: _TypeAlias = _typing.Literal["stores_deleted_records"]  # noqa: Y015
+    _WhichOneofArgType__stores_deleted_records: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_ms) -> _WhichOneofReturnType__lag_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lag_records) -> _WhichOneofReturnType__lag_records | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__size_bytes) -> _WhichOneofReturnType__size_bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stores_deleted_records) -> _WhichOneofReturnType__stores_deleted_records | None: ...
 
 Global___ReplicaUsage: _TypeAlias = ReplicaUsage  # noqa: Y015
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from millstream.v1 import monitoring_service_pb2 as millstream_dot_v1_dot_monitoring__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/usage_service.proto\x12\x14millstream_server.v1\x1a&millstream/v1/monitoring_service.proto\"\x17\n\x15GetBrokerUsageRequest\"\x90\x01\n\x16GetBrokerUsageResponse\x12)\n\x05usage\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.BrokerUsage\x12\x1b\n\x13has_overdue_records\x18\x02 \x01(\x08\x12.\n\x04\x64isk\x18\x03 \x01(\x0b\x32 .millstream_server.v1.DiskReport\"\xc6\x01\n\nDiskReport\x12\x12\n\nis_filling\x18\x01 \x01(\x08\x12\x17\n\nfull_in_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x19\n\x11growing_topic_ids\x18\x03 \x03(\x0c\x12\x1a\n\x12rejected_topic_ids\x18\x04 \x03(\x0c\x12\x13\n\x0blimit_bytes\x18\x05 \x01(\x04\x12\x16\n\x0elimit_obstacle\x18\x06 \x01(\t\x12\x18\n\x10sealing_obstacle\x18\x07 \x01(\tB\r\n\x0b_full_in_ms\"@\n\x16GetReplicaUsageRequest\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0bmin_version\x18\x02 \x01(\x04\"L\n\x17GetReplicaUsageResponse\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.HostedTopic\"\x7f\n\x0bHostedTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x35\n\x08replicas\x18\x03 \x03(\x0b\x32#.millstream_server.v1.HostedReplica\"\xda\x01\n\rHostedReplica\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x13\n\x0breplica_ids\x18\x05 \x03(\r\x12\x13\n\x0blag_records\x18\x06 \x03(\x04\x12\x0e\n\x06lag_ms\x18\x07 \x03(\x04\x12\x19\n\x11sealed_disk_bytes\x18\x08 \x01(\x04\x12\x1b\n\x13sealed_record_bytes\x18\t \x01(\x04\"\x1b\n\x19GetTransactionAgesRequest\"V\n\x1aGetTransactionAgesResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.TransactionAge\"E\n\x0eTransactionAge\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x04\"M\n\x18GetExpiredRecordsRequest\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.TopicLimits\"}\n\x0bTopicLimits\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x19\n\x0cretention_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1c\n\x0fretention_bytes\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\x0f\n\r_retention_msB\x12\n\x10_retention_bytes\"U\n\x19GetExpiredRecordsResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.ExpiredRecords\"_\n\x0e\x45xpiredRecords\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0crecord_count\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\"O\n\x14GetRecordAgesRequest\x12\x37\n\tpositions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.RecordPosition\"E\n\x0eRecordPosition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"\x90\x01\n\x15GetRecordAgesResponse\x12H\n\x07\x61ges_ms\x18\x01 \x03(\x0b\x32\x37.millstream_server.v1.GetRecordAgesResponse.AgesMsEntry\x1a-\n\x0b\x41gesMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x32\xdd\x04\n\x0cUsageService\x12p\n\x0eGetBrokerUsage\x12+.millstream_server.v1.GetBrokerUsageRequest\x1a,.millstream_server.v1.GetBrokerUsageResponse\"\x03\x90\x02\x01\x12s\n\x0fGetReplicaUsage\x12,.millstream_server.v1.GetReplicaUsageRequest\x1a-.millstream_server.v1.GetReplicaUsageResponse\"\x03\x90\x02\x01\x12|\n\x12GetTransactionAges\x12/.millstream_server.v1.GetTransactionAgesRequest\x1a\x30.millstream_server.v1.GetTransactionAgesResponse\"\x03\x90\x02\x01\x12y\n\x11GetExpiredRecords\x12..millstream_server.v1.GetExpiredRecordsRequest\x1a/.millstream_server.v1.GetExpiredRecordsResponse\"\x03\x90\x02\x01\x12m\n\rGetRecordAges\x12*.millstream_server.v1.GetRecordAgesRequest\x1a+.millstream_server.v1.GetRecordAgesResponse\"\x03\x90\x02\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n(millstream_server/v1/usage_service.proto\x12\x14millstream_server.v1\x1a&millstream/v1/monitoring_service.proto\"\x17\n\x15GetBrokerUsageRequest\"\x90\x01\n\x16GetBrokerUsageResponse\x12)\n\x05usage\x18\x01 \x01(\x0b\x32\x1a.millstream.v1.BrokerUsage\x12\x1b\n\x13has_overdue_records\x18\x02 \x01(\x08\x12.\n\x04\x64isk\x18\x03 \x01(\x0b\x32 .millstream_server.v1.DiskReport\"\xc6\x01\n\nDiskReport\x12\x12\n\nis_filling\x18\x01 \x01(\x08\x12\x17\n\nfull_in_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x19\n\x11growing_topic_ids\x18\x03 \x03(\x0c\x12\x1a\n\x12rejected_topic_ids\x18\x04 \x03(\x0c\x12\x13\n\x0blimit_bytes\x18\x05 \x01(\x04\x12\x16\n\x0elimit_obstacle\x18\x06 \x01(\t\x12\x18\n\x10sealing_obstacle\x18\x07 \x01(\tB\r\n\x0b_full_in_ms\"@\n\x16GetReplicaUsageRequest\x12\x11\n\ttopic_ids\x18\x01 \x03(\x0c\x12\x13\n\x0bmin_version\x18\x02 \x01(\x04\"L\n\x17GetReplicaUsageResponse\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.HostedTopic\"\x7f\n\x0bHostedTopic\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\'\n\x07traffic\x18\x02 \x01(\x0b\x32\x16.millstream.v1.Traffic\x12\x35\n\x08replicas\x18\x03 \x03(\x0b\x32#.millstream_server.v1.HostedReplica\"\x9a\x02\n\rHostedReplica\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x12\n\nsize_bytes\x18\x02 \x01(\x04\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x04\x12\x16\n\x0ehigh_watermark\x18\x04 \x01(\x04\x12\x13\n\x0breplica_ids\x18\x05 \x03(\r\x12\x13\n\x0blag_records\x18\x06 \x03(\x04\x12\x0e\n\x06lag_ms\x18\x07 \x03(\x04\x12\x19\n\x11sealed_disk_bytes\x18\x08 \x01(\x04\x12\x1b\n\x13sealed_record_bytes\x18\t \x01(\x04\x12#\n\x16stores_deleted_records\x18\n \x01(\x08H\x00\x88\x01\x01\x42\x19\n\x17_stores_deleted_records\"\x1b\n\x19GetTransactionAgesRequest\"V\n\x1aGetTransactionAgesResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.TransactionAge\"E\n\x0eTransactionAge\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x04\"M\n\x18GetExpiredRecordsRequest\x12\x31\n\x06topics\x18\x01 \x03(\x0b\x32!.millstream_server.v1.TopicLimits\"}\n\x0bTopicLimits\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x19\n\x0cretention_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x12\x1c\n\x0fretention_bytes\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\x0f\n\r_retention_msB\x12\n\x10_retention_bytes\"U\n\x19GetExpiredRecordsResponse\x12\x38\n\npartitions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.ExpiredRecords\"_\n\x0e\x45xpiredRecords\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x14\n\x0crecord_count\x18\x03 \x01(\x04\x12\x12\n\nsize_bytes\x18\x04 \x01(\x04\"O\n\x14GetRecordAgesRequest\x12\x37\n\tpositions\x18\x01 \x03(\x0b\x32$.millstream_server.v1.RecordPosition\"E\n\x0eRecordPosition\x12\x10\n\x08topic_id\x18\x01 \x01(\x0c\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\"\x90\x01\n\x15GetRecordAgesResponse\x12H\n\x07\x61ges_ms\x18\x01 \x03(\x0b\x32\x37.millstream_server.v1.GetRecordAgesResponse.AgesMsEntry\x1a-\n\x0b\x41gesMsEntry\x12\x0b\n\x03key\x18\x01 \x01(\r\x12\r\n\x05value\x18\x02 \x01(\x04:\x02\x38\x01\x32\xdd\x04\n\x0cUsageService\x12p\n\x0eGetBrokerUsage\x12+.millstream_server.v1.GetBrokerUsageRequest\x1a,.millstream_server.v1.GetBrokerUsageResponse\"\x03\x90\x02\x01\x12s\n\x0fGetReplicaUsage\x12,.millstream_server.v1.GetReplicaUsageRequest\x1a-.millstream_server.v1.GetReplicaUsageResponse\"\x03\x90\x02\x01\x12|\n\x12GetTransactionAges\x12/.millstream_server.v1.GetTransactionAgesRequest\x1a\x30.millstream_server.v1.GetTransactionAgesResponse\"\x03\x90\x02\x01\x12y\n\x11GetExpiredRecords\x12..millstream_server.v1.GetExpiredRecordsRequest\x1a/.millstream_server.v1.GetExpiredRecordsResponse\"\x03\x90\x02\x01\x12m\n\rGetRecordAges\x12*.millstream_server.v1.GetRecordAgesRequest\x1a+.millstream_server.v1.GetRecordAgesResponse\"\x03\x90\x02\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -57,29 +57,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_HOSTEDTOPIC']._serialized_start=623
   _globals['_HOSTEDTOPIC']._serialized_end=750
   _globals['_HOSTEDREPLICA']._serialized_start=753
-  _globals['_HOSTEDREPLICA']._serialized_end=971
-  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_start=973
-  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_end=1000
-  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_start=1002
-  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_end=1088
-  _globals['_TRANSACTIONAGE']._serialized_start=1090
-  _globals['_TRANSACTIONAGE']._serialized_end=1159
-  _globals['_GETEXPIREDRECORDSREQUEST']._serialized_start=1161
-  _globals['_GETEXPIREDRECORDSREQUEST']._serialized_end=1238
-  _globals['_TOPICLIMITS']._serialized_start=1240
-  _globals['_TOPICLIMITS']._serialized_end=1365
-  _globals['_GETEXPIREDRECORDSRESPONSE']._serialized_start=1367
-  _globals['_GETEXPIREDRECORDSRESPONSE']._serialized_end=1452
-  _globals['_EXPIREDRECORDS']._serialized_start=1454
-  _globals['_EXPIREDRECORDS']._serialized_end=1549
-  _globals['_GETRECORDAGESREQUEST']._serialized_start=1551
-  _globals['_GETRECORDAGESREQUEST']._serialized_end=1630
-  _globals['_RECORDPOSITION']._serialized_start=1632
-  _globals['_RECORDPOSITION']._serialized_end=1701
-  _globals['_GETRECORDAGESRESPONSE']._serialized_start=1704
-  _globals['_GETRECORDAGESRESPONSE']._serialized_end=1848
-  _globals['_GETRECORDAGESRESPONSE_AGESMSENTRY']._serialized_start=1803
-  _globals['_GETRECORDAGESRESPONSE_AGESMSENTRY']._serialized_end=1848
-  _globals['_USAGESERVICE']._serialized_start=1851
-  _globals['_USAGESERVICE']._serialized_end=2456
+  _globals['_HOSTEDREPLICA']._serialized_end=1035
+  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_start=1037
+  _globals['_GETTRANSACTIONAGESREQUEST']._serialized_end=1064
+  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_start=1066
+  _globals['_GETTRANSACTIONAGESRESPONSE']._serialized_end=1152
+  _globals['_TRANSACTIONAGE']._serialized_start=1154
+  _globals['_TRANSACTIONAGE']._serialized_end=1223
+  _globals['_GETEXPIREDRECORDSREQUEST']._serialized_start=1225
+  _globals['_GETEXPIREDRECORDSREQUEST']._serialized_end=1302
+  _globals['_TOPICLIMITS']._serialized_start=1304
+  _globals['_TOPICLIMITS']._serialized_end=1429
+  _globals['_GETEXPIREDRECORDSRESPONSE']._serialized_start=1431
+  _globals['_GETEXPIREDRECORDSRESPONSE']._serialized_end=1516
+  _globals['_EXPIREDRECORDS']._serialized_start=1518
+  _globals['_EXPIREDRECORDS']._serialized_end=1613
+  _globals['_GETRECORDAGESREQUEST']._serialized_start=1615
+  _globals['_GETRECORDAGESREQUEST']._serialized_end=1694
+  _globals['_RECORDPOSITION']._serialized_start=1696
+  _globals['_RECORDPOSITION']._serialized_end=1765
+  _globals['_GETRECORDAGESRESPONSE']._serialized_start=1768
+  _globals['_GETRECORDAGESRESPONSE']._serialized_end=1912
+  _globals['_GETRECORDAGESRESPONSE_AGESMSENTRY']._serialized_start=1867
+  _globals['_GETRECORDAGESRESPONSE_AGESMSENTRY']._serialized_end=1912
+  _globals['_USAGESERVICE']._serialized_start=1915
+  _globals['_USAGESERVICE']._serialized_end=2520
 # @@protoc_insertion_point(module_scope)

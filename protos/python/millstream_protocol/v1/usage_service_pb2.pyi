@@ -223,6 +223,7 @@ class HostedReplica(_message.Message):
     LAG_MS_FIELD_NUMBER: _builtins.int
     SEALED_DISK_BYTES_FIELD_NUMBER: _builtins.int
     SEALED_RECORD_BYTES_FIELD_NUMBER: _builtins.int
+    STORES_DELETED_RECORDS_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition number."""
     size_bytes: _builtins.int
@@ -235,6 +236,8 @@ class HostedReplica(_message.Message):
     """The part of `size_bytes` that sealed segments take."""
     sealed_record_bytes: _builtins.int
     """Bytes of the records in those segments."""
+    stores_deleted_records: _builtins.bool
+    """True if the files may still contain records below `log_start_offset`. Set only if the request names topics."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """If this replica is the leader: the ids of the replicas whose lag it knows, including its own. Otherwise empty."""
@@ -259,12 +262,15 @@ class HostedReplica(_message.Message):
         lag_ms: _abc.Iterable[_builtins.int] | None = ...,
         sealed_disk_bytes: _builtins.int = ...,
         sealed_record_bytes: _builtins.int = ...,
+        stores_deleted_records: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records", "high_watermark", b"high_watermark", "lag_ms", b"lag_ms", "lag_records", b"lag_records", "log_start_offset", b"log_start_offset", "partition", b"partition", "replica_ids", b"replica_ids", "sealed_disk_bytes", b"sealed_disk_bytes", "sealed_record_bytes", b"sealed_record_bytes", "size_bytes", b"size_bytes", "stores_deleted_records", b"stores_deleted_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__stores_deleted_records: _TypeAlias = _typing.Literal["stores_deleted_records"]  # noqa: Y015
+    _WhichOneofArgType__stores_deleted_records: _TypeAlias = _typing.Literal["_stores_deleted_records", b"_stores_deleted_records"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stores_deleted_records) -> _WhichOneofReturnType__stores_deleted_records | None: ...
 
 Global___HostedReplica: _TypeAlias = HostedReplica  # noqa: Y015
 

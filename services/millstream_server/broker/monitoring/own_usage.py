@@ -11,11 +11,13 @@ from millstream_protocol.v1 import usage_service_pb2 as pb
 from millstream_server.broker.disk_space.monitor import DiskMonitor
 from millstream_server.broker.monitoring.traffic import TrafficHistory, until_next_sample_ms
 from millstream_server.broker.replicas.expired_records import measure_expired
+from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.storage.log.deleted_records import stores_deleted_records
 
 # How long a call waits for the replicas of a new topic, and how often it looks for them.
 _OPENING_MS = 400
@@ -76,14 +78,30 @@ class OwnUsage:
         found = [
             entry for entry in self._replicas.by_key.items() if not wanted or entry[0][0] in wanted
         ]
+        described: list[tuple[Replica, pb.HostedReplica]] = []
         for count, ((topic_id, _), replica) in enumerate(found, start=1):
             if topic_id not in topics:
                 rates = traffic.of_topic(replica.counters)
                 topics[topic_id] = response.topics.add(topic_id=topic_id, traffic=rates)
-            self._describe(replica, topics[topic_id])
+            described.append((replica, self._describe(replica, topics[topic_id])))
             if not count % PARTITIONS_PER_STEP:
                 await asyncio.sleep(0)
+        if wanted:
+            await self._inspect_files(described)
         return response
+
+    async def _inspect_files(self, described: list[tuple[Replica, pb.HostedReplica]]) -> None:
+        """Report which replicas still store deleted records."""
+        logs = {
+            replica.log.key: replica.log for replica, report in described if report.log_start_offset
+        }
+
+        def inspect() -> set[tuple[bytes, int]]:
+            return {key for key, log in logs.items() if stores_deleted_records(log)}
+
+        storing = await run_job(self._context.reads, inspect) if logs else set()
+        for replica, report in described:
+            report.stores_deleted_records = replica.log.key in storing
 
     async def get_transaction_ages(
         self, request: pb.GetTransactionAgesRequest, caller: Caller
@@ -159,7 +177,7 @@ class OwnUsage:
             if self._context.node_id in partition.isr
         )
 
-    def _describe(self, replica: Replica, topic: pb.HostedTopic) -> None:
+    def _describe(self, replica: Replica, topic: pb.HostedTopic) -> pb.HostedReplica:
         state = replica.state
         sealed_record_bytes, sealed_disk_bytes = replica.log.sealer.sealed_sizes()
         described = topic.replicas.add(
@@ -181,6 +199,7 @@ class OwnUsage:
             described.replica_ids.extend(known)
             described.lag_records.extend([state.lag_records(replica_id) for replica_id in known])
             described.lag_ms.extend([state.lag_ms(replica_id, now_ms) for replica_id in known])
+        return described
 
 
 USAGE_SERVICE = Service(

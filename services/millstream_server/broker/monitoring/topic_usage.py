@@ -103,7 +103,11 @@ def _describe_partition(
         lags = {node_id: (records, ms) for node_id, records, ms in columns}
     for node_id in partition.replicas:
         replica = usage.replicas.add(node_id=node_id)
-        if node_id in replicas:
-            replica.size_bytes = replicas[node_id].size_bytes
+        if (report := replicas.get(node_id)) is not None:
+            replica.size_bytes = report.size_bytes
+            if report.HasField("stores_deleted_records"):
+                # A follower outside the ISR may not know of the deletion yet.
+                is_behind = report.log_start_offset < usage.log_start_offset
+                replica.stores_deleted_records = report.stores_deleted_records or is_behind
         if node_id in lags:
             replica.lag_records, replica.lag_ms = lags[node_id]

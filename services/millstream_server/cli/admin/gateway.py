@@ -8,7 +8,7 @@ from millstream_server.cli.records.positions import PartitionId, StartPosition
 from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
 if TYPE_CHECKING:
-    from millstream import Admin, OffsetSpec
+    from millstream import Admin, OffsetSpec, TopicUsage
 
 # The isolation levels.
 COMMITTED, UNCOMMITTED = "read_committed", "read_uncommitted"
@@ -215,17 +215,6 @@ def alter_configs(
     admin.alter_configs({topic: wanted}, validate_only=validate_only)
 
 
-def delete_records(admin: "Admin", before: Mapping[PartitionId, int]) -> list[dict[str, Any]]:
-    """Delete the records before these offsets. Returns the new log start offsets."""
-    from millstream import TopicPartition
-
-    targets = {TopicPartition(*partition_id): offset for partition_id, offset in before.items()}
-    return [
-        {"topic": partition.topic, "partition": partition.partition, "logStartOffset": start}
-        for partition, start in admin.delete_records(targets).items()
-    ]
-
-
 def list_groups(admin: "Admin") -> list[dict[str, Any]]:
     """Return all consumer groups, sorted by ID."""
     return [_record(group) for group in admin.list_groups()]
@@ -298,23 +287,17 @@ def log_bounds(
     return out
 
 
-def sealed_sizes(admin: "Admin", topics: Sequence[str]) -> dict[str, dict[str, int]]:
-    """Return the sizes of the topics that have sealed segments, summed over all replicas."""
+def topic_usages(admin: "Admin", topics: Sequence[str]) -> dict[str, "TopicUsage"]:
+    """Return the usage of topics with their partitions, or nothing if the broker is too old."""
     from millstream import UnsupportedError
 
-    try:
-        usages = admin.describe_topic_usage(topics).topics if topics else ()
-    except UnsupportedError:  # Such an old broker seals nothing.
+    if not topics:
         return {}
-    return {
-        usage.name: {
-            "sealedRecordBytes": usage.sealed_record_bytes,
-            "sealedDiskBytes": usage.sealed_disk_bytes,
-            "unsealedBytes": max(0, usage.disk_bytes - usage.sealed_disk_bytes),
-        }
-        for usage in usages
-        if usage.sealed_disk_bytes
-    }
+    try:
+        report = admin.describe_topic_usage(topics, include_partitions=True)
+    except UnsupportedError:
+        return {}
+    return {usage.name: usage for usage in report.topics}
 
 
 def offsets_at(

@@ -1,21 +1,22 @@
-"""``millstream topic``: list, create, describe, delete, add-partitions, trim."""
+"""``millstream topic``: list, create, describe, delete, add-partitions."""
 
 from base64 import b64decode
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from millstream_server.cli.admin import gateway
+from millstream_server.cli.admin.deleted_records import STORED, storage_fields, storage_warnings
 from millstream_server.cli.commands import topic_config
-from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
-from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.records.positions import parse_partitions, parse_start
 from millstream_server.runtime.text.quantities import format_size
+
+if TYPE_CHECKING:
+    from millstream import TopicUsage
 
 _TOPICS = Annotated[
     list[str],
@@ -41,11 +42,6 @@ _PARTITION_COLUMNS = (
     Column("start offset", "logStartOffset", right=True),
     Column("end offset", "highWatermark", right=True),
     Column("partition epoch", "partitionEpoch", wide=True, right=True),
-)
-_TRIM_COLUMNS = (
-    Column("topic", "topic"),
-    Column("partition", "partition", right=True),
-    Column("new start offset", "logStartOffset", right=True),
 )
 
 
@@ -143,9 +139,10 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
         found = gateway.describe_topics(admin, topics)
         ends = gateway.log_bounds(admin, _partition_ids(found))
         # Only topics with an available leader, so that this does not wait if all brokers are down.
-        sizes = gateway.sealed_sizes(admin, sorted({name for name, _ in ends}))
+        usages = gateway.topic_usages(admin, sorted({name for name, _ in ends}))
     for topic in found:
-        topic.update(sizes.get(topic["name"], {}))
+        if topic["name"] in usages:
+            _add_usage(topic, usages[topic["name"]])
         for partition in topic["partitions"]:
             bounds = ends.get((topic["name"], partition["partition"]))
             if bounds is not None:
@@ -160,6 +157,21 @@ def describe(invocation: Invocation, topics: _TOPICS) -> None:
         for topic in found
     ]
     invocation.output.show(found, *tables)
+    for topic in found:
+        trimmed = [
+            row for row in topic["partitions"] if row.get("logStartOffset") or row.get(STORED)
+        ]
+        for warning in storage_warnings(topic["name"], trimmed):
+            invocation.output.note(warning)
+
+
+def _add_usage(topic: dict[str, Any], usage: "TopicUsage") -> None:
+    if usage.sealed_disk_bytes:
+        topic["sealedRecordBytes"] = usage.sealed_record_bytes
+        topic["sealedDiskBytes"] = usage.sealed_disk_bytes
+        topic["unsealedBytes"] = max(0, usage.disk_bytes - usage.sealed_disk_bytes)
+    for partition, reported in zip(topic["partitions"], usage.partitions, strict=False):
+        partition.update(storage_fields(reported))
 
 
 def _partition_row(partition: dict[str, Any]) -> dict[str, Any]:
@@ -251,58 +263,3 @@ def add_partitions(
             gateway.create_partitions(admin, topic["name"], total, validate_only=invocation.dry_run)
             verb = "could have" if invocation.dry_run else "has"
             invocation.output.note(f"{topic['name']} {verb} {total} partitions now")
-
-
-def trim(
-    invocation: Invocation,
-    topic: Annotated[
-        str,
-        typer.Argument(
-            metavar="TOPIC", help="The name of the topic.", autocompletion=complete_topic
-        ),
-    ],
-    offset: Annotated[
-        str,
-        typer.Option(
-            "-o",
-            "--offset",
-            metavar="POSITION",
-            help="The new log start offset: an offset, `end`, `-N` to keep the last N "
-            "offsets of each partition, or `@TIME`, such as `@-7d`.",
-        ),
-    ],
-    partitions: Annotated[
-        str,
-        typer.Option(
-            "-p",
-            "--partitions",
-            metavar="LIST",
-            help="Trim only these partitions, such as `0,2-4`.",
-        ),
-    ] = "",
-) -> None:
-    """Delete the records before an offset or a time."""
-    try:
-        position = parse_start(offset, now_ms())
-        chosen = parse_partitions(partitions) if partitions else None
-    except ValueError as error:
-        raise UsageError(str(error)) from None
-    with invocation.admin() as admin:
-        (found,) = gateway.describe_topics(admin, [topic])
-        partition_ids = [
-            partition_id
-            for partition_id in _partition_ids([found])
-            if chosen is None or partition_id[1] in chosen
-        ]
-        if not partition_ids:
-            raise CommandError(f"{topic} has none of these partitions, or they have no leader")
-        targets = gateway.resolve_positions(admin, partition_ids, position)
-        if invocation.dry_run:
-            rows = [
-                {"topic": name, "partition": number, "logStartOffset": target}
-                for (name, number), target in targets.items()
-            ]
-        else:
-            invocation.confirm(f"Permanently delete the records of {topic} before {offset}?")
-            rows = gateway.delete_records(admin, targets)
-    invocation.output.show(rows, Table(_TRIM_COLUMNS, rows))

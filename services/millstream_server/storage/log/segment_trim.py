@@ -112,7 +112,7 @@ class SegmentTrimmer:
         oldest, state = files.segments.all[0], (files.generation, files.start_offset)
         if oldest.base_offset >= files.start_offset or oldest.name.is_sealed:
             return False
-        if state != self._clean_at and not _has_records_below(oldest, files.start_offset):
+        if state != self._clean_at and not has_records_below(oldest, files.start_offset):
             self._clean_at = state
         return state != self._clean_at
 
@@ -171,7 +171,9 @@ class SegmentTrimmer:
         return _Copy(files, files.segments.all[0], piece)
 
 
-def _has_records_below(segment: Segment, offset: int) -> bool:
+def has_records_below(segment: Segment, offset: int) -> bool:
+    """Return True if a plain segment may contain a record below an offset. Raises
+    CorruptSegmentError and OSError."""
     with segment.store.reading() as file:
         for (header, _, _), batch in read_batches(file, 0, segment.size):
             if header.base_offset >= offset:

@@ -1,0 +1,41 @@
+"""Reports which brokers still have the bytes of deleted records."""
+
+from collections.abc import Collection, Iterable
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from millstream import PartitionUsage
+
+# The fields of a partition's document. Each lists brokers.
+STORED, UNKNOWN = "deletedRecordsStoredOn", "deletedRecordsUnknownOn"
+
+
+def storage_fields(partition: "PartitionUsage") -> dict[str, list[int]]:
+    """Return the brokers that still store deleted records, and the brokers that did not say."""
+    replicas = () if partition.log_start_offset == 0 else partition.replicas
+    return {
+        field: [replica.node_id for replica in replicas if replica.stores_deleted_records is state]
+        for field, state in ((STORED, True), (UNKNOWN, None))
+    }
+
+
+def storage_warnings(topic: str, partitions: Collection[dict[str, Any]]) -> list[str]:
+    """Describe the ``storage_fields`` of these partitions."""
+    texts = {
+        STORED: "deleted records of {} are still in the files of {}; removing them needs free "
+        "disk space, and can take minutes",
+        UNKNOWN: "deleted records of {} may still be in the files of {} (no response, or a "
+        "version that does not report this)",
+    }
+    warnings = []
+    for field, text in texts.items():
+        if found := {row["partition"]: row[field] for row in partitions if row.get(field)}:
+            brokers = numbered("broker", set().union(*found.values()))
+            warnings.append(f"{topic}: {text.format(numbered('partition', found), brokers)}")
+    return warnings
+
+
+def numbered(noun: str, numbers: Iterable[int]) -> str:
+    """Return a text such as ``broker 1`` or ``partitions 0, 2``."""
+    ordered = sorted(numbers)
+    return f"{noun}{'s' * (len(ordered) != 1)} {', '.join(map(str, ordered))}"
