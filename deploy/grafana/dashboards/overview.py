@@ -133,6 +133,31 @@ def _disks() -> list[Panel]:
     ]
 
 
+def _disk_outlook() -> list[Panel]:
+    size = per_node(metric("topic_size_bytes"), "sum")
+    deleted = rate(metric("disk_limit_deleted_records_total"))
+    return [
+        graph(
+            "Time until the disk is full",
+            "Estimated from the growth of each broker's logs. 30 days means 30 days or more.",
+            {_BROKER: per_node(f"clamp_max({metric('disk_time_until_full_seconds')}, 30 * 86400)")},
+            "s",
+        ),
+        graph(
+            "Use of the disk limit",
+            "Log size as a fraction of log.retention.disk.percent or .bytes, or 0 without a limit.",
+            {_BROKER: f"{size} / {per_node(metric('disk_limit_bytes'))}"},
+            "percentunit",
+        ),
+        graph(
+            "Deleted by the disk limit",
+            "Records per minute that were deleted to keep each broker's disk limit.",
+            {_BROKER: per_node(f"60 * {deleted}")},
+            "cpm",
+        ),
+    ]
+
+
 def _sealing() -> list[Panel]:
     on_disk, records = (f"sum({metric(f'sealed_{size}_bytes')})" for size in ("disk", "record"))
     return [
@@ -248,6 +273,7 @@ def build() -> model.Dashboard:
             Line(transactions.graphs()),
             "Disks",
             Line(_disks()),
+            Line(_disk_outlook()),
             Line(_sealing()),
             "Nodes",
             Line([nodes.history()], height=9),

@@ -11,7 +11,6 @@ from functools import partial
 
 import structlog
 
-from millstream_metadata.metadata_version import SEALING_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import disk_service_pb2 as pb
 from millstream_server.broker.disk_space import limit_plan
@@ -20,6 +19,7 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.expired_records import measure
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.cluster.fan_out import TOO_OLD
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.text.quantities import format_size
@@ -37,7 +37,6 @@ class DiskLimit:
         self._context = replicas.context
         self._peers = peers
         self._servicer = servicer
-        self._excess: limit_plan.Excess | None = None
         #: Why the limit cannot be kept, or an empty string. It names no topic.
         self.obstacle = ""
         #: The offsets that were deleted at this broker's request.
@@ -53,34 +52,32 @@ class DiskLimit:
         """Enforce the limit until the task is cancelled."""
         context, config = self._context, self._context.config
         while config.disk_bytes_max or config.disk_percent_max:
+            if (limit := self.size_bytes) is not None:
+                used_bytes = sum(log.size_bytes for log in context.directory.all_logs())
+                # A broker is normally at its limit, which must not slow down a short catch-up.
+                context.disk.note_headroom(limit + limit_plan.step_bytes(limit) - used_bytes)
+                # Until all replicas are open, the wrong topics could seem to be the largest.
+                if not self._replicas.opening and context.cluster.in_session():
+                    obstacle = await self._enforce(limit, used_bytes) if used_bytes > limit else ""
+                    if obstacle and not self.obstacle:
+                        _log.warning(
+                            "cannot keep the disk limit", limit_bytes=limit, reason=obstacle
+                        )
+                    self.obstacle = obstacle
             await asyncio.sleep(config.upkeep_interval_ms / 1000)
-            limit = self.size_bytes
-            # Until all replicas are open, the wrong topics could seem to be the largest.
-            if limit is None or self._replicas.opening or not context.cluster.in_session():
-                continue
-            obstacle = await self._enforce(limit)
-            if obstacle and not self.obstacle:
-                _log.warning("cannot keep the disk limit", limit_bytes=limit, reason=obstacle)
-            self.obstacle = obstacle
 
-    async def _enforce(self, limit: int) -> str:
+    async def _enforce(self, limit: int, used_bytes: int) -> str:
         """Delete the records that exceed the limit. Return the obstacle, if there is one."""
-        context, now_ms = self._context, self._context.clock.monotonic_ms()
-        used_bytes = sum(log.size_bytes for log in context.directory.all_logs())
-        if used_bytes <= limit:
-            self._excess = None
-            return ""
+        context = self._context
         replicas = list(self._replicas.by_key.values())
         limited = [replica for replica in replicas if is_limited(context, replica)]
         starts = {replica.log.key: replica.log.start_offset for replica in limited}
-        self._excess = self._excess or limit_plan.Excess(now_ms)
-        sizes = await self._expected_sizes(
-            replicas, counts_on_sealing=not self._excess.is_lasting(used_bytes, now_ms)
-        )
+        sizes = await self._expected_sizes(replicas)
         by_topic: Counter[bytes] = Counter()
         for replica in limited:
             by_topic[replica.state.topic_id] += sizes[replica.log.key]
-        excess_bytes = sum(sizes.values()) - limit
+        counted_bytes = sum(sizes.values()) + context.lasting_backlog.shared_bytes
+        excess_bytes = min(used_bytes, counted_bytes) - limit
         deletable = limit_plan.deletable_bytes(by_topic.total(), limit)
         requests = await self._plan(limited, by_topic, min(excess_bytes, deletable), limit)
         topic_ids = {request.topic_id for request in requests}
@@ -99,29 +96,23 @@ class DiskLimit:
             )
         return next(filter(None, failures), "")
 
-    async def _expected_sizes(
-        self, replicas: Sequence[Replica], *, counts_on_sealing: bool
-    ) -> dict[LogKey, int]:
+    async def _expected_sizes(self, replicas: Sequence[Replica]) -> dict[LogKey, int]:
         """Return the size of each log after the trimming and sealing that is already due."""
-        sizes = {log.key: log.size_bytes for log in self._context.directory.all_logs()}
-        unsealed = [self._unsealed_bytes(replica) * counts_on_sealing for replica in replicas]
-        for replica, unsealed_bytes in zip(replicas, unsealed, strict=True):
-            log = replica.log
-            size = sizes.get(log.key, 0)
+        # A log without a replica is about to be opened, repaired or removed.
+        sizes = {
+            log.key: log.retention.counted_bytes(0)
+            for log in self._context.directory.all_logs()
+            if log.key not in self._replicas.by_key
+        }
+        for replica in replicas:
+            log, lasting = replica.log, lasting_bytes(self._context, replica)
+            size = log.retention.counted_bytes(lasting)
             if log.retention.has_deleted_offsets:
-                retained = await measure(self._replicas, log, log.retention.retained_bytes)
+                job = partial(log.retention.retained_bytes, lasting)
+                retained = await measure(self._replicas, log, job)
                 size = size if retained is None else min(size, retained)
-            sizes[log.key] = limit_plan.size_once_sealed(
-                size, unsealed_bytes, log.sealer.sealed_sizes()
-            )
+            sizes[log.key] = size
         return sizes
-
-    def _unsealed_bytes(self, replica: Replica) -> int:
-        version = self._context.cluster.image.metadata_version
-        if not replica.settings.sealing or version < SEALING_VERSION:
-            return 0
-        backlog = replica.log.sealer.backlog()
-        return backlog.rolled_bytes + backlog.active_bytes
 
     async def _plan(
         self, replicas: Sequence[Replica], sizes: Mapping[bytes, int], excess_bytes: int, limit: int

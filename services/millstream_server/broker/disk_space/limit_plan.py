@@ -1,6 +1,5 @@
 """Decides which records to delete when a broker's logs exceed its disk limit. No I/O."""
 
-from collections import deque
 from collections.abc import Mapping, Sequence
 from heapq import heapify, heappop, heappush, merge
 from itertools import repeat
@@ -13,13 +12,6 @@ from millstream_server.storage.model.retention import LogPart
 _KEPT_PARTS = 10
 # Deleting a part of a segment copies the rest, so records are deleted in steps of about 5%.
 _STEPS = 20
-# The estimates of sealed sizes are hopeful, because a deletion cannot be undone. A log's own ratio
-# is used once it has sealed enough records.
-_SEALED_RATIO = 0.05
-_OWN_RATIO_FACTOR = 0.8
-_OWN_RATIO_FROM_BYTES = 2_000_000
-_SEALING_WAIT_MS = 60_000
-_SEALING_PROGRESS_MS = 30_000
 
 
 def limit_bytes(bytes_max: int | None, percent_max: int | None, total_bytes: int) -> int | None:
@@ -33,35 +25,9 @@ def step_bytes(limit: int) -> int:
     return max(1, limit // _STEPS)
 
 
-def size_once_sealed(size_bytes: int, unsealed_bytes: int, sealed_sizes: tuple[int, int]) -> int:
-    """Estimate the size that a log has after its backlog is sealed. ``sealed_sizes`` is the size of
-    its sealed records before and after sealing."""
-    record_bytes, disk_bytes = sealed_sizes
-    ratio = _SEALED_RATIO
-    if record_bytes >= _OWN_RATIO_FROM_BYTES:
-        ratio = _OWN_RATIO_FACTOR * min(1, disk_bytes / record_bytes)
-    return size_bytes - round(min(size_bytes, unsealed_bytes) * (1 - ratio))
-
-
 def deletable_bytes(log_topic_bytes: int, limit: int) -> int:
     """Return the most that may be deleted from log topics of this total size."""
     return max(0, log_topic_bytes - limit // _KEPT_PARTS)
-
-
-class Excess:
-    """The recent sizes of logs that exceed the limit."""
-
-    def __init__(self, now_ms: int) -> None:
-        self._since_ms = now_ms
-        self._sizes: deque[tuple[int, int]] = deque()
-
-    def is_lasting(self, size_bytes: int, now_ms: int) -> bool:
-        """Record a size. Return True if the excess is neither new nor shrinking, so that sealing
-        cannot be expected to remove it."""
-        self._sizes.append((now_ms, size_bytes))
-        while len(self._sizes) > 1 and self._sizes[1][0] <= now_ms - _SEALING_PROGRESS_MS:
-            self._sizes.popleft()
-        return now_ms - self._since_ms >= _SEALING_WAIT_MS and size_bytes >= self._sizes[0][1]
 
 
 def largest_topics(sizes: Mapping[bytes, int], excess_bytes: int) -> dict[bytes, int]:

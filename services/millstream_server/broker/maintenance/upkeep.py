@@ -11,6 +11,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import lasting_bytes
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.model.errors import StorageError
@@ -127,7 +128,13 @@ class Upkeep:
         # A follower that has sealed less than its leader is larger, and would delete too much.
         by_size = replica.state.leading or not (replica.settings.sealing or log.sealer.has_sealed)
         now_ms, end_offset = context.clock.wall_ms(), replica.state.high_watermark
-        job = partial(log.retain, now_ms, end_offset, by_size=by_size)
+        job = partial(
+            log.retain,
+            now_ms,
+            end_offset,
+            by_size=by_size,
+            lasting_bytes=lasting_bytes(context, replica),
+        )
         context.writer.run(log, job, done)
 
     async def answered(self) -> None:

@@ -9,6 +9,7 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.disk import Disk
+from millstream_server.broker.replicas.lasting_backlog import LastingBacklog
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.seal_backlog import SealBacklog
 from millstream_server.broker.replicas.sealed_jobs import SealedJobs
@@ -53,6 +54,7 @@ class BrokerContext:
         self.fills = fills
         self.rewrites = rewrites
         self.seal_backlog = SealBacklog(config.seal_ms)
+        self.lasting_backlog = LastingBacklog()
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
         # ``call_later(seconds, callback)``

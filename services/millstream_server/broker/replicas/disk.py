@@ -133,6 +133,8 @@ class Disk:
         self._look_at_bytes = config.disk_look_after_bytes
         self._short_at_bytes = inf
         self._full_at_bytes = 0
+        # The value of that count at which the logs are well above the broker's disk limit.
+        self._over_limit_at_bytes = inf
         #: The size of the disk, or 0 while it is unknown.
         self.total_bytes = 0
         self.reserve_bytes = config.disk_reserve_bytes
@@ -211,6 +213,10 @@ class Disk:
         self._shares.note_sizes(sizes, self.spare_bytes)
         self._log_accepted(rejected)
 
+    def note_headroom(self, size_bytes: int) -> None:
+        """Record by how much the logs may grow until they are well above the disk limit."""
+        self._over_limit_at_bytes = self._appended_bytes + size_bytes
+
     def _log_accepted(self, rejected: frozenset[bytes]) -> None:
         if accepted := rejected - self._shares.exhausted:
             _log.info("disk space was freed, accepting topics again", topic_count=len(accepted))
@@ -224,6 +230,12 @@ class Disk:
     def is_short(self) -> bool:
         """True while the growth of topics is limited."""
         return self._appended_bytes > self._short_at_bytes
+
+    @property
+    def is_tight(self) -> bool:
+        """True if space will soon be short, or the logs are well above the disk limit."""
+        is_over_limit = self._appended_bytes > self._over_limit_at_bytes
+        return is_over_limit or self.free_bytes < 2 * short_below_bytes(self.total_bytes)
 
     @property
     def free_bytes(self) -> int:

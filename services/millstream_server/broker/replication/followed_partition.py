@@ -5,7 +5,7 @@ logs diverge, the leader responds with the point of divergence, and the follower
 before the next round. Otherwise the leader pushes records. A push that does not match the log ends
 the round, and the next round starts from the log end offset. The phases are::
 
-    RESTING     no round is active: waiting for a session, a retry or pending disk work
+    RESTING     no round is active: waiting for a session, a retry, sealing or pending disk work
     BEGUN       the round's ``begin`` has been sent or is about to be; its pushes are accepted
     TRUNCATING  the log is being truncated
 """
@@ -22,7 +22,9 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import has_sealable_backlog, is_sealing
 from millstream_server.broker.replication.bulk_writes import BulkWrites
+from millstream_server.broker.replication.catch_up_pace import CatchUpPace
 from millstream_server.broker.replication.follower_lane import FollowerLane
 from millstream_server.broker.replication.follower_rules import (
     TruncationBelowMarkError,
@@ -49,6 +51,7 @@ _EPOCH_RETRY_S = 0.03
 _EPOCH_RETRY_S_MAX = 1.0
 # The backoff after a problem that lasts longer, such as a full disk or a leader without its log.
 _FAILURE_RETRY_S = 0.5
+_SEALING_POLL_S = 0.2
 _NOT_REPORTED = (-1, -1, -1)
 _EPOCH_REASONS = frozenset(
     {
@@ -79,6 +82,9 @@ class LeaderSession(Protocol):
 
     def report_soon(self, followed: "FollowedPartition") -> None:
         """Schedule a call of ``followed.add_position`` for the next message to the leader."""
+
+    def stop_pushes(self, followed: "FollowedPartition") -> None:
+        """Ask the leader to send no records of a partition until its next round."""
 
 
 class FollowedPartition:
@@ -126,6 +132,7 @@ class FollowedPartition:
         self._inherited_end = replica.log.end_offset
         # True once the log was truncated because this leader may have removed a marker.
         self._has_dropped_open = False
+        self._pace = CatchUpPace()
         # True until a client reads from this replica.
         self._unread = True
         replica.on_follower_read = self._client_reads
@@ -163,6 +170,8 @@ class FollowedPartition:
         increased. Reports from an older round do not let a replica join (invariant 12, joining the
         ISR)."""
         state = self.replica.state
+        if state.node_id in state.in_sync.committed:
+            self._pace = CatchUpPace()
         stepped = self._begun_at < state.in_sync.partition_epoch
         if stepped and self.phase is Phase.BEGUN and state.node_id not in state.in_sync.committed:
             self._begin_now()
@@ -352,6 +361,9 @@ class FollowedPartition:
                     at_offset=run.batches[0].header.base_offset,
                 )
                 return
+            if run.end_offset < self._leader_high_watermark and self._should_wait_for_sealing():
+                self._wait_for_sealing()
+                return
             in_bulk = lane.bulk and self._fsync
             if in_bulk and not bulk.has_turn(self._stage):
                 return
@@ -373,6 +385,39 @@ class FollowedPartition:
             self._runs.popleft()
             done: AppendDone = partial(self._written, self._generation, lane, size)
             writer.submit(log, staged, bulk.begun(size, done) if in_bulk else done)
+
+    def _should_wait_for_sealing(self) -> bool:
+        context, replica = self._context, self.replica
+        if replica.internal or not (is_sealing(context, replica) and context.disk.is_tight):
+            return False
+        state = context.cluster.image.partition(*self.key)
+        if state is None or context.node_id in state.isr:
+            return False
+        return has_sealable_backlog(context, replica) and self._pace.should_wait(
+            self._leader_high_watermark - self._log.end_offset,
+            context.clock.monotonic_ms(),
+            is_needed=len(state.isr) < state.min_isr,
+            is_disk_short=context.disk.is_short,
+        )
+
+    def _wait_for_sealing(self) -> None:
+        """End the round, because holding its credit would stall the session's other partitions."""
+        _log.debug("replication paused", **self._log_fields(), reason="waiting for sealing")
+        self._rest()
+        if self._session is not None:
+            self._session.stop_pushes(self)
+        generation = self._generation
+
+        def check() -> None:
+            if generation != self._generation or self._log.failure is not None:
+                return
+            self._update_replica()  # Sealing needs the high watermark of the last writes.
+            if self._should_wait_for_sealing():
+                self._context.call_later(_SEALING_POLL_S, check)
+            else:
+                self._begin()
+
+        self._context.call_later(_SEALING_POLL_S, check)
 
     def _epoch_begun(self, generation: int, _: object, error: StorageError | None) -> None:
         if not self._ended(generation, error):

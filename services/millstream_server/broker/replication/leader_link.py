@@ -88,6 +88,11 @@ class LeaderLink:
         if self._followed.get(followed.key) is not followed:
             return
         del self._followed[followed.key]
+        self.stop_pushes(followed)
+        followed.detach()
+
+    def stop_pushes(self, followed: FollowedPartition) -> None:
+        """Ask the leader to send no records of a partition until its next round."""
         self._dirty.pop(followed, None)
         if self._connected:
             topic_id, number = followed.key
@@ -100,7 +105,6 @@ class LeaderLink:
                 )
             )
             self._tail.wake()
-        followed.detach()
 
     def check_node_epoch(self) -> None:
         """Open a new session if this broker has registered again, with a new node epoch."""

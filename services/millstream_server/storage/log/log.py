@@ -397,15 +397,24 @@ class Log(LogFiles):
         Raises DirectoryOfflineError."""
         self.writer.flush()
 
-    def retain(self, now_ms: int, end_offset: int, *, by_size: bool = True) -> int:
+    def retain(
+        self,
+        now_ms: int,
+        end_offset: int,
+        *,
+        by_size: bool = True,
+        lasting_bytes: int | None = None,
+    ) -> int:
         """Apply time-based and size-based retention, and return the number of bytes removed.
 
         No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
         records that are due for deletion. ``now_ms`` is wall-clock time. More records may be due if
         the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
-        ``failure``.
+        ``failure``. ``LogRetention.counted_bytes`` explains ``lasting_bytes``.
         """
-        return self.retention.retain(now_ms, end_offset, by_size=by_size)
+        return self.retention.retain(
+            now_ms, end_offset, by_size=by_size, lasting_bytes=lasting_bytes
+        )
 
     def expired(self, config: LogConfig, now_ms: int) -> Expired:
         """Estimate what ``retain`` would delete with another configuration. Raises StorageError."""

@@ -2,7 +2,7 @@
 
 ``model/retention.py`` decides which segments are due. The new log start offset is always durable
 before a record is deleted. ``segment_trim.py`` then removes the deleted records that share a
-segment with retained ones. All sizes are bytes on disk.
+segment with retained ones. Sizes are bytes on disk.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -26,6 +26,7 @@ from millstream_server.storage.model.retention import (
     SegmentFacts,
     excess_bytes_max,
     last_append_ms,
+    size_once_sealed,
     start_after_retention,
 )
 from millstream_server.storage.model.snapshot import Snapshot
@@ -56,7 +57,9 @@ class LogRetention:
         """True if the oldest segment begins below the log start offset. Any thread may read it."""
         return self._files.segments.all[0].base_offset < self._files.start_offset
 
-    def retain(self, now_ms: int, end_offset: int, *, by_size: bool) -> int:
+    def retain(
+        self, now_ms: int, end_offset: int, *, by_size: bool, lasting_bytes: int | None
+    ) -> int:
         """Delete the records that are due, and run a step of trimming the oldest segment. Returns
         the number of bytes removed."""
         files = self._files
@@ -68,7 +71,7 @@ class LogRetention:
             rolled = files.segments.all[:-1]
             numbers = range(len(rolled))[:_RETAINED_AT_ONCE]
             facts = (self._facts(rolled, number, now_ms) for number in numbers)
-            start = self._due_start(rolled, facts, config, end_offset, now_ms)
+            start = self._due_start(rolled, facts, config, end_offset, now_ms, lasting_bytes)
             if start > files.start_offset or (rolled and rolled[0].tail.next_offset <= start):
                 self._advance_start(start)
             self._read(files.segments.all[0], partial(self.trimmer.step, now_ms))
@@ -102,11 +105,28 @@ class LogRetention:
         return files.start_offset
 
     # -- sizes -----------------------------------------------------------------------------------
-    def retained_bytes(self) -> int:
-        """Return the size of the log without its deleted batches. Raises StorageError."""
+    def counted_bytes(self, lasting_bytes: int | None) -> int:
+        """Return the size that counts towards limits. Unsealed bytes beyond ``lasting_bytes`` count
+        at their expected sealed size, or in full if it is None. Any thread may call this."""
+        if lasting_bytes is None:
+            return self._files.segments.size_bytes
+        plain_bytes = record_bytes = sealed_bytes = 0
+        for segment in self._files.segments.all:
+            if segment.name.is_sealed:
+                record_bytes += segment.record_bytes
+                sealed_bytes += segment.disk_bytes
+            else:
+                plain_bytes += segment.disk_bytes
+        shrinking_bytes = max(0, plain_bytes - lasting_bytes)
+        return size_once_sealed(
+            plain_bytes + sealed_bytes, shrinking_bytes, (record_bytes, sealed_bytes)
+        )
+
+    def retained_bytes(self, lasting_bytes: int | None = None) -> int:
+        """Return ``counted_bytes`` without the deleted batches. Raises StorageError."""
         files = self._files
         files.check()
-        return files.segments.size_bytes - self._bytes_below(files.start_offset)
+        return max(0, self.counted_bytes(lasting_bytes) - self._bytes_below(files.start_offset))
 
     def oldest_parts(self, size_bytes: int, part_bytes: int, end_offset: int) -> list[LogPart]:
         """Divide at least the oldest ``size_bytes`` of the log into parts of about ``part_bytes``,
@@ -137,11 +157,14 @@ class LogRetention:
         config: LogConfig,
         end_offset: int,
         now_ms: int,
+        lasting_bytes: int | None = None,
     ) -> int:
         """Return the log start offset after retention. It lies within a segment only if whole
         segments would leave the log far above retention.bytes, as after that limit was lowered."""
         files, limit = self._files, config.retention_bytes
-        log_bytes = files.segments.size_bytes
+        log_bytes = self.counted_bytes(lasting_bytes)
+        if limit is not None and lasting_bytes is not None:
+            facts = self._as_counted(segments, facts, log_bytes)
         start = start_after_retention(
             facts,
             log_bytes,
@@ -159,6 +182,16 @@ class LogRetention:
             return start
         first = self._read(oldest, lambda: BatchSpans(oldest).of_byte(excess)).header.base_offset
         return max(start, first) if first <= end_offset else start
+
+    def _as_counted(
+        self, segments: Sequence[Segment], facts: Iterator[SegmentFacts], log_bytes: int
+    ) -> Iterator[SegmentFacts]:
+        """Scale the sizes of the unsealed segments, so that all sizes add up to ``log_bytes``."""
+        sealed_bytes = sum(segment.disk_bytes for segment in segments if segment.name.is_sealed)
+        share = (log_bytes - sealed_bytes) / max(1, self._files.segments.size_bytes - sealed_bytes)
+        for segment, found in zip(segments, facts, strict=False):
+            counted = found._replace(size_bytes=max(1, round(share * found.size_bytes)))
+            yield found if segment.name.is_sealed else counted
 
     # -- whole segments --------------------------------------------------------------------------
     def _roll_if_due(self, now_ms: int) -> None:

@@ -9,6 +9,11 @@ from millstream_server.storage.model.config import LogConfig
 # be too small either, because each segment costs three files and several syncs.
 _SEGMENTS_KEPT = 4
 _SEGMENT_BYTES_MIN = 1024 * 1024
+# The estimates of sealed sizes are hopeful, because a deletion cannot be undone. A log's own ratio
+# is used once it has sealed enough records.
+_SEALED_RATIO = 0.05
+_OWN_RATIO_FACTOR = 0.8
+_OWN_RATIO_FROM_BYTES = 2_000_000
 
 
 class SegmentFacts(NamedTuple):
@@ -42,6 +47,16 @@ def excess_bytes_max(retention_bytes: int) -> int:
     """Return by how much a log may exceed retention.bytes. This is also its maximum segment
     size."""
     return max(retention_bytes // _SEGMENTS_KEPT, _SEGMENT_BYTES_MIN)
+
+
+def size_once_sealed(size_bytes: int, unsealed_bytes: int, sealed_sizes: tuple[int, int]) -> int:
+    """Estimate the size that a log has after its backlog is sealed. ``sealed_sizes`` is the size of
+    its sealed records before and after sealing."""
+    record_bytes, disk_bytes = sealed_sizes
+    ratio = _SEALED_RATIO
+    if record_bytes >= _OWN_RATIO_FROM_BYTES:
+        ratio = _OWN_RATIO_FACTOR * min(1, disk_bytes / record_bytes)
+    return size_bytes - round(min(size_bytes, unsealed_bytes) * (1 - ratio))
 
 
 def last_append_ms(

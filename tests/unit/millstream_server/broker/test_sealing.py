@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from millstream_metadata.metadata_version import SEALING_VERSION
-from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.sealing import scheduler
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.sealed.jobs import Job, Result, RewriteJob, SealedSource
+from millstream_server.storage.sealed.jobs import Job, RewriteJob, SealedSource
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
+from tests.fakes.sealing_worker import UnreliableWorker
 from tests.sealing import until_sealed
 from tests.waiting import until
 
@@ -28,29 +28,6 @@ class SizedDisk(SystemFiles):
 
     def disk_usage(self, path: str) -> tuple[int, int]:
         return 100_000 * MIB, self.free_bytes
-
-
-class UnreliableWorker:
-    """Takes the place of a broker's sealing worker."""
-
-    def __init__(self, node: BrokerNode) -> None:
-        context = node.app.replicas.context
-        self._real, context.rewrites = context.rewrites, self
-        self.dies = lambda job: False
-        self.may_run = asyncio.Event()
-        self.may_run.set()
-        self.running = 0
-
-    async def run(self, job: Job) -> Result:
-        self.running += 1
-        try:
-            await self.may_run.wait()
-            result = await self._real.run(job)
-        finally:
-            self.running -= 1
-        if self.dies(job):
-            raise ServiceError(Reason.UNAVAILABLE, "a sealing worker exited with code -9")
-        return result
 
 
 @pytest.fixture

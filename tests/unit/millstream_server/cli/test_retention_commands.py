@@ -20,6 +20,8 @@ from tests.waiting import wait_until
 
 DAY_MS = 86_400_000
 LOGS = TopicPartition("logs", 0)
+# Once sealed, the records of these tests would fit within any size limit.
+UNSEALED = NewTopic("logs", 1, configs={"seal.enable": "false"})
 
 
 class Operator:
@@ -119,6 +121,7 @@ def test_forgotten_settings_delete_nothing_until_they_are_confirmed(operator, lo
 
 def test_a_new_broker_applies_the_size_limit_that_the_cluster_remembers(operator):
     with operator.started(2):
+        operator.admin.create_topics([UNSEALED])
         operator.write()
     with operator.started(3, log_retention_bytes=1):
         operator.admin.alter_partition_reassignments({LOGS: [4]})
@@ -165,6 +168,7 @@ def test_records_that_expire_during_an_upgrade_need_no_confirmation(operator, da
 
 def test_lowering_the_retention_of_a_topic_says_how_much_it_deletes(operator):
     with operator.started():
+        operator.admin.create_topics([UNSEALED])
         operator.write(value=bytes(500_000))
         operator.cluster.advance(3600)
         alter = "topic alter-config logs"

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
+from millstream_server.storage.model.retention import size_once_sealed
 from tests.fakes.sealing import seal
 from tests.fakes.storage import Appender, make_batch
 from tests.fakes.trimming import retain
@@ -61,6 +62,25 @@ def test_a_follower_can_leave_the_size_limit_to_its_leader(appender):
     appender.log.configure(replace(appender.config, retention_bytes=MB))
     appender.log.retain(10_000, 60, by_size=False)
     assert appender.log.start_offset == 0
+
+
+@pytest.mark.parametrize(
+    ("limit", "lasting", "start"), [(150_000, 0, 0), (150_000, MB, 8), (12_000, 0, 7)]
+)
+def test_a_backlog_loses_only_the_segments_that_would_not_fit_once_sealed(limit, lasting, start):
+    appender = Appender()
+    for _ in range(10):
+        appender.append(make_batch([bytes(100_000)]))
+        appender.log.sealer.roll()
+    appender.log.configure(replace(appender.config, retention_bytes=limit))
+    appender.log.retain(10_000, 10, lasting_bytes=lasting)
+    assert appender.log.start_offset == start
+
+
+def test_little_is_expected_from_sealing_a_log_that_has_not_compressed_so_far():
+    size = 10**8
+    assert size_once_sealed(size, size, (100, 3000)) < 0.1 * size
+    assert size_once_sealed(size, size, (10**7, 10**7)) > 0.7 * size
 
 
 def test_the_oldest_parts_cover_the_retained_records_up_to_the_high_watermark(appender):

@@ -25,6 +25,7 @@ from millstream_server.broker.maintenance.sealing.rules import (
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.unsealed import is_in_isr
 from millstream_server.logs.line.version import PARSER_VERSION
 from millstream_server.runtime.system.interfaces import Executor
 from millstream_server.storage.log.log_sealer import Backlog, SealPlan
@@ -105,14 +106,19 @@ class Sealing:
     async def _inspect_all(self) -> None:
         clock = self._context.clock
         size_bytes, age_ms, failure, wall_ms = 0, 0, "", clock.wall_ms()
+        # The backlog of a replica that catches up says nothing about the speed of sealing.
+        in_sync: dict[LogKey, int] = {}
         for count, watched in enumerate(self._due_for_inspection(), start=1):
             unsealed_bytes, appended_ms = self._inspect(watched)
             size_bytes += unsealed_bytes
+            if unsealed_bytes and is_in_isr(self._context, watched.replica):
+                in_sync[watched.replica.log.key] = unsealed_bytes
             if appended_ms is not None:
                 age_ms = max(age_ms, wall_ms - appended_ms)
             failure = failure or watched.failures.persistent_reason
             if not count % _LOGS_PER_STEP:
                 await asyncio.sleep(0)
+        self._context.lasting_backlog.update(in_sync, clock.monotonic_ms())
         self._context.seal_backlog.update(size_bytes, age_ms, failure, clock.monotonic_ms())
         if self._to_plan or self._to_roll:
             self._found_work.set()
@@ -257,11 +263,16 @@ class Sealing:
     async def _rewrite(self, key: LogKey) -> None:
         # The log may have changed while it waited, so it needs a new plan.
         if (watched := self._find(key)) and (plan := await self._plan(watched)):
+            if plan.kind is RewriteKind.UNSEAL and not watched.failures.persistent_reason:
+                now_ms = self._context.clock.monotonic_ms()
+                self._context.lasting_backlog.note_unsealing(key, now_ms)
             with self._reporting_failure(watched, plan.kind):
                 if await self._rewriting.rewrite(watched.replica.log, plan):
                     self._context.counters.rewritten_bytes[plan.kind] += plan.record_bytes
                     watched.failures.clear(plan.kind)
                     self._to_plan[key] = None
+                    if watched.replica.log.config.retention_bytes is not None:
+                        self._context.directory.retention_due.add(key)
 
     @contextmanager
     def _reporting_failure(self, watched: _Watched, kind: RewriteKind) -> Iterator[None]:

@@ -1,0 +1,37 @@
+"""Describes a replica's unsealed records to the size limits and to replication."""
+
+from millstream_metadata.metadata_version import SEALING_VERSION
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.replica import Replica
+
+
+def is_sealing(context: BrokerContext, replica: Replica) -> bool:
+    """Return True if the broker seals this replica's records."""
+    return replica.settings.sealing and context.cluster.image.metadata_version >= SEALING_VERSION
+
+
+def is_in_isr(context: BrokerContext, replica: Replica) -> bool:
+    """Return True if this replica is in the ISR."""
+    state = context.cluster.image.partition(*replica.log.key)
+    return state is not None and context.node_id in state.isr
+
+
+def lasting_bytes(context: BrokerContext, replica: Replica) -> int | None:
+    """Return how many unsealed bytes count in full towards the size limits, or None if all do."""
+    backlog, key = context.lasting_backlog, replica.log.key
+    if not (is_sealing(context, replica) or backlog.awaits_compaction(key)):
+        return None
+    if not is_in_isr(context, replica):
+        return 0
+    if context.disk.free_bytes < context.disk.reserve_bytes and context.seal_backlog.stuck_reason:
+        return None  # Only a deletion can free the space that sealing needs.
+    return backlog.bytes_of(key)
+
+
+def has_sealable_backlog(context: BrokerContext, replica: Replica) -> bool:
+    """Return True if a segment is due to be sealed, and needs no further records for that."""
+    log = replica.log
+    oldest = next(segment for segment in log.segments.all if not segment.name.is_sealed)
+    if oldest is log.segments.active:
+        return oldest.size >= context.config.seal_bytes and not log.unstable.starts
+    return oldest.tail.next_offset <= min(replica.last_stable_offset, log.recovery_point)
