@@ -5,7 +5,7 @@ import { bytes, duration, listed, ranges } from "../src/text/numbers";
 import { dateTime } from "../src/text/times";
 
 test("quantities are written in readable units", () => {
-  expect([999, 1536, 5 * 2 ** 30].map(bytes)).toEqual(["999 B", "1.5 KiB", "5 GiB"]);
+  expect([999, 1536, 5e9].map(bytes)).toEqual(["999 B", "1.5 kB", "5 GB"]);
   expect([0, 250, 1500, 61_000, 3_601_000, 604_800_000].map(duration)).toEqual([
     "0 s",
     "250 ms",

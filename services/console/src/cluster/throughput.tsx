@@ -73,13 +73,7 @@ function TrafficCard(props: {
   return (
     <Card title={title} aside={legend}>
       {chart.timesMs.length > 1 ? (
-        <Chart
-          label={`${title} per second`}
-          {...chart}
-          isBytes={lines === BYTES}
-          format={format}
-          height={HEIGHT}
-        />
+        <Chart label={`${title} per second`} {...chart} format={format} height={HEIGHT} />
       ) : (
         <div className="chart-placeholder" style={{ height: HEIGHT }}>
           The first samples appear in a few seconds.

@@ -6,7 +6,7 @@ const COMPACT = new Intl.NumberFormat("en-US", {
   notation: "compact",
   maximumSignificantDigits: 3,
 });
-const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const BYTE_UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
 /** Stands for a value that is not known. */
 export const UNKNOWN = "–";
 
@@ -33,7 +33,7 @@ export function bytes(value: Quantity): string {
   if (value === undefined) return UNKNOWN;
   let scaled = Number(value);
   let unit = 0;
-  for (; scaled >= 1000 && unit < BYTE_UNITS.length - 1; unit++) scaled /= 1024;
+  for (; scaled >= 1000 && unit < BYTE_UNITS.length - 1; unit++) scaled /= 1000;
   return `${unit ? rounded(scaled) : count(scaled)} ${BYTE_UNITS[unit]}`;
 }
 

@@ -20,8 +20,6 @@ interface Props {
   series: Series[];
   format: (value: number) => string;
   height: number;
-  /** Place the ticks at round numbers of KiB or MiB. */
-  isBytes?: boolean;
   /** Draw stacked bars of this width, which begin at their times. */
   barMs?: number;
   /** Called when the user drags across a period, or clicks a bar. */
@@ -31,9 +29,9 @@ interface Props {
 const FONT = "11px Inter, system-ui, sans-serif";
 const DRAG_PIXELS_MIN = 4;
 
-function tickSteps(base: number): number[] {
+function tickSteps(): number[] {
   const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500];
-  return [0, 1, 2, 3, 4].flatMap((power) => steps.map((step) => step * base ** power));
+  return [0, 1, 2, 3, 4].flatMap((power) => steps.map((step) => step * 1000 ** power));
 }
 
 function tickText(ms: number, stepMs: number): string {
@@ -102,7 +100,7 @@ function options(latest: { current: Props }, onHover: (index?: number) => void):
         ...axis,
         size: barMs ? 46 : 70,
         space: 28,
-        incrs: tickSteps(latest.current.isBytes ? 1024 : 1000),
+        incrs: tickSteps(),
         grid: { stroke: color("border"), width: 1 },
         values: (_, ticks) => ticks.map(latest.current.format),
       },
