@@ -5,7 +5,8 @@ and defaults, in this order. The origin of each value is kept, to be shown by ``
 show --effective``. The model is frozen; each service gets the part that it needs.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
@@ -689,21 +690,26 @@ class NodeConfig(BaseModel):
             split_address(value)
         return value
 
-    @field_validator("log_retention_disk_bytes")
+    @field_validator("log_retention_disk_bytes", mode="wrap")
     @classmethod
-    def _check_disk_bytes(cls, value: int) -> int:
-        if value != -1 and value < 1_000_000:
-            raise ValueError("must be at least 1000000 bytes, or -1 for no limit")
-        return value
+    def _check_disk_bytes(cls, value: object, parse: Callable[[object], int]) -> int:
+        with suppress(ValueError):
+            if (size := parse(value)) == -1 or size >= 1_000_000:
+                return size
+        raise ValueError(
+            "must be at least 1000000 bytes, or -1 for no limit; for 10 GB, write 10000000000"
+        )
 
-    @field_validator("log_retention_disk_percent")
+    @field_validator("log_retention_disk_percent", mode="wrap")
     @classmethod
-    def _check_disk_percent(cls, value: int) -> int:
-        if value != -1 and not 1 <= value <= 90:
-            raise ValueError(
-                "must be from 1 to 90, because a fuller disk rejects writes, or -1 for no limit"
-            )
-        return value
+    def _check_disk_percent(cls, value: object, parse: Callable[[object], int]) -> int:
+        with suppress(ValueError):
+            if (percent := parse(value)) == -1 or 1 <= percent <= 90:
+                return percent
+        raise ValueError(
+            "must be from 1 to 90, because a fuller disk rejects writes, or -1 for no limit; "
+            "for 80%, write 80"
+        )
 
     @field_validator("syslog_timezone")
     @classmethod
