@@ -28,6 +28,7 @@ from millstream_server.cluster.serving.listener_warnings import ListenerWarnings
 from millstream_server.cluster.serving.metadata_servicer import MetadataServicer
 from millstream_server.cluster.session.view import ClusterView
 from millstream_server.node import secret_files, settings
+from millstream_server.node.ballast import Ballast
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_with
@@ -90,11 +91,12 @@ class Node:
         self._fail_stop = fail_stop
         self._config = config
         self._clock = clock
-        self._files = files
         self._random = random.SystemRandom()
         self._metrics = CollectorRegistry()
         register_process_metrics(self._metrics)
         self._folder = DataFolder(config.data_dir, files)
+        self._ballast = Ballast(self._folder.path, files)
+        self._ballast_task: asyncio.Task[None] | None = None
         self._voters_file = VotersFile(self._folder.path, files)
         self._ready = False
         self._started = False
@@ -236,6 +238,8 @@ class Node:
         if self._jwts is not None:
             self._jwts.keys.stop()
         self._descriptors.stop()
+        if self._ballast_task is not None:
+            self._ballast_task.cancel()
         await self._admin.stop()
         self._folder.unlock()
         _log.info("stopped", node_id=self._config.node_id)
@@ -352,7 +356,7 @@ class Node:
                 self._folder.metadata_path,
                 settings.raft_config(config),
                 clock=self._clock,
-                files=self._files,
+                files=self._ballast.raft_files,
                 random=self._random,
                 dial=dial,
                 fail_stop=self._fail_stop,
@@ -367,10 +371,11 @@ class Node:
                 settings.broker_config(config, self._descriptor_limit, os.cpu_count() or 1),
                 identity,
                 self._folder.log_path,
-                files=self._files,
+                files=self._ballast.broker_files,
                 dial=dial,
                 **ports,
             )
+            self._broker.directory.health.release_for_trim = self._ballast.release_for_trim
             await self._broker.open(RecoveryReport(self._clock))
             registration = self._broker.registration
         cluster_config = settings.cluster_config(config)
@@ -481,6 +486,7 @@ class Node:
         if self._jwts is not None:
             self._jwts.keys.start()
         self._descriptors.start()
+        self._ballast_task = asyncio.create_task(self._ballast.maintain())
         await server.start()
         if self._metadata is not None:
             await self._metadata.start()

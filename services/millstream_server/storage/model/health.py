@@ -1,6 +1,7 @@
 """Tracks whether a log directory is online. Its logs and its writer share one instance."""
 
 import errno
+from collections.abc import Callable
 from threading import Lock
 from typing import Protocol
 from weakref import WeakSet
@@ -37,6 +38,8 @@ class DirectoryHealth:
     def __init__(self, path: str, clock: Clock) -> None:
         self._path = path
         self._clock = clock
+        #: Frees disk space for a trim that lacks it, or returns False. It blocks.
+        self.release_for_trim: Callable[[], bool] = lambda: False
         # The monotonic time at which the current operation began. The writer thread writes it,
         # and the event loop reads it.
         self._operation_since_ms: int | None = None
