@@ -162,13 +162,12 @@ def test_a_flood_spares_quiet_topics_and_its_sealed_records_can_be_trimmed(
                     return f"{error.code} {error.read().decode()}"
 
             assert not post(noisy.topic, b"before\npassword=hunter2\nthe next line")
+            wait_until_sealed(node.address, noisy.topic)
             for _ in range(20):
                 producer.send_and_wait(noisy.topic, random.randbytes(100_000))
             wait_until(lambda: "growing fastest: logs.noisy" in findings().get("DISK_FILLING", ""))
-            while not (error := post(noisy.topic, b"x")):
-                while not post(noisy.topic, b85encode(random.randbytes(100_000))):
-                    pass
-                wait_until_sealed(node.address, noisy.topic)
+            while not (error := post(noisy.topic, b85encode(random.randbytes(100_000)))):
+                pass
             assert error.startswith("503")
             assert "DISK_FULL" in error
             producer.send_and_wait("logs.quiet", b"an error")
@@ -183,6 +182,36 @@ def test_a_flood_spares_quiet_topics_and_its_sealed_records_can_be_trimmed(
             admin.delete_records({noisy: end - 3})
             wait_until(lambda: shutil.disk_usage(small_disk).free > 11_000_000)
             producer.send_and_wait(noisy.topic, b"accepted again")
+    finally:
+        node.stop()
+
+
+@pytest.mark.parametrize("topic", ["logs", "plain"])
+def test_a_node_restarts_and_trims_on_a_disk_that_another_program_has_filled(
+    small_disk: Path, tmp_path: Path, topic: str
+) -> None:
+    data, random = small_disk / "data", Random(1)
+    node = EmbeddedNode(tmp_path / "node", data_dir=str(data), **SEAL_AT_ONCE)
+    node.start()
+    try:
+        with Admin(bootstrap_servers=node.address) as admin:
+            admin.create_topics([NewTopic(topic, 1)])
+        with Producer(bootstrap_servers=node.address) as producer:
+            for value in (b"hunter2", random.randbytes(300_000)):
+                producer.send_and_wait(topic, value)
+        if topic == "logs":
+            wait_until_sealed(node.address, topic)
+        wait_until(lambda: (data / "ballast").stat().st_size > 2_500_000)
+        node.kill()
+        fill_up(small_disk / "filler")
+        node.start()
+        fill_up(small_disk / "more")
+        assert is_stored(data, b"hunter2")
+        with Admin(bootstrap_servers=node.address) as admin:
+            admin.delete_records({TopicPartition(topic, 0): 1})
+        wait_until(lambda: not is_stored(data, b"hunter2"), pause_s=0.2)
+        (small_disk / "filler").unlink()
+        wait_until(lambda: (data / "ballast").stat().st_size > 2_500_000)
     finally:
         node.stop()
 

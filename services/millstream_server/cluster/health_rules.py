@@ -321,8 +321,15 @@ def _disk_use(disk: DiskFacts) -> str:
 
 
 def _disk_remedy(disk: DiskFacts) -> str:
-    limit = "lower the disk limit" if disk.limit_bytes else "set log.retention.disk.percent"
-    return f"run `millstream topic trim`, lower the retention, or {limit}"
+    limit = (
+        "a lower disk limit"
+        if disk.limit_bytes
+        else "the node setting log.retention.disk.percent=80"
+    )
+    return (
+        "run `millstream topic trim TOPIC -o POSITION`, lower the retention, or restart the "
+        f"broker with {limit}"
+    )
 
 
 def _roughly(duration_ms: int) -> str:
@@ -339,7 +346,7 @@ def _above_limit(disk: DiskFacts) -> Finding:
 
 
 def _not_sealing(disk: DiskFacts) -> Finding:
-    text = f"sealing is stuck on broker {disk.node_id}: {disk.sealing_obstacle}"
+    text = f"on broker {disk.node_id}, {disk.sealing_obstacle}"
     return Finding(Code.SEALING_STUCK, Severity.WARNING, text, (disk.node_id,))
 
 

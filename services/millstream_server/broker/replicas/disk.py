@@ -17,12 +17,14 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.disk_shares import (
     DiskShares,
     exceeds_share,
+    shared_bytes,
     short_below_bytes,
 )
 from millstream_server.broker.replicas.jobs import Submits, run_job
 from millstream_server.broker.replicas.partition import Partition
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.runtime.text.quantities import format_size
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
 from millstream_server.storage.writer import DirectoryWriter
@@ -89,8 +91,9 @@ class DiskSpace:
         changed = low != bool(self._low)
         self.was_short |= low
         self._low = (
-            f"only {free_bytes} bytes are free on the disk, {reserve} are kept as a reserve: "
-            "free up disk space, or lower retention.ms or retention.bytes"
+            f"the disk has less free space than its reserve of {format_size(reserve)}: free up "
+            "disk space, run `millstream topic trim TOPIC -o POSITION`, or lower retention.ms or "
+            "retention.bytes"
             if low
             else ""
         )
@@ -140,6 +143,9 @@ class Disk:
         self.reserve_bytes = config.disk_reserve_bytes
         # Called when a topic has used up its share of the disk.
         self.on_exhausted: Callable[[], None] = lambda: None
+        #: True while the files of a rewrite take space that will be returned. Appends are not
+        #: rejected for that space, because the rewrite stops if they need it.
+        self.is_lending = False
         # True while a thread reads the disk usage.
         self._asking = False
         # The error with which the whole log directory failed. No partition is served after that
@@ -180,12 +186,12 @@ class Disk:
                 raise self._share_error(node_id, partition)
 
     def _take_share(self, size_bytes: int, partition: Partition) -> None:
-        spare_bytes, topic_id = self.spare_bytes, partition.topic_id
+        topic_id = partition.topic_id
         if partition.leading and (
-            topic_id in self._shares.exhausted or exceeds_share(size_bytes, spare_bytes)
+            topic_id in self._shares.exhausted or exceeds_share(size_bytes, self._shared_after(0))
         ):
             raise self._share_error(partition.node_id, partition)
-        if self._shares.count(topic_id, size_bytes, spare_bytes - size_bytes):
+        if self._shares.count(topic_id, size_bytes, self._shared_after(size_bytes)):
             _log.warning(
                 "disk is nearly full, rejecting appends to the topic that grows fastest",
                 topic=partition.topic,
@@ -193,6 +199,22 @@ class Disk:
                 total_bytes=self.total_bytes,
             )
             self.on_exhausted()
+
+    def _shared_after(self, size_bytes: int) -> int:
+        return shared_bytes(self.spare_bytes - size_bytes, self.reserve_bytes)
+
+    def allows_growth(self, topic_id: bytes, size_bytes: int) -> bool:
+        """Return True if a rewrite may enlarge a topic by this much, without harm to appends."""
+        if size_bytes <= 0 or self._appended_bytes + size_bytes <= self._short_at_bytes:
+            return True
+        spare_bytes = self.spare_bytes - size_bytes
+        is_ample = self._shares.has_ample_share(topic_id, size_bytes, spare_bytes)
+        return is_ample and 2 * spare_bytes >= self.reserve_bytes
+
+    def note_growth(self, topic_id: bytes, size_bytes: int) -> None:
+        """Count growth that ``allows_growth`` has just allowed towards the topic's share."""
+        if size_bytes > 0 and self.is_short:
+            self._shares.count(topic_id, size_bytes, self._shared_after(size_bytes))
 
     def _share_error(self, node_id: int, partition: Partition) -> ServiceError:
         return ServiceError(
@@ -210,7 +232,7 @@ class Disk:
     def note_sizes(self, sizes: Mapping[bytes, int]) -> None:
         """Record the size of each topic on this disk, by topic id."""
         rejected = self._shares.exhausted
-        self._shares.note_sizes(sizes, self.spare_bytes)
+        self._shares.note_sizes(sizes, self._shared_after(0))
         self._log_accepted(rejected)
 
     def note_headroom(self, size_bytes: int) -> None:
@@ -273,6 +295,8 @@ class Disk:
     def _note_usage(self, usage: tuple[int, int], written_bytes: int) -> None:
         """``written_bytes`` is from before the usage was read, which may lack later appends."""
         self.total_bytes, free_bytes = usage
+        if self.is_lending:
+            free_bytes = max(free_bytes, self._full_at_bytes - written_bytes)
         self._look_at_bytes = self._appended_bytes + self._look_after_bytes
         self._full_at_bytes = written_bytes + free_bytes
         if self.total_bytes:  # Some network file systems report no size.
@@ -281,7 +305,7 @@ class Disk:
         if not self.is_short:
             rejected, self._shares = self._shares.exhausted, DiskShares()
             self._log_accepted(rejected)
-        if not self._space.note_usage(*usage):
+        if not self._space.note_usage(self.total_bytes, free_bytes):
             return
         facts = {"free_bytes": usage[1], "total_bytes": usage[0]}
         if self._space.is_low:

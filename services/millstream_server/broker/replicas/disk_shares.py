@@ -11,6 +11,7 @@ rejection.
 
 from collections.abc import Mapping
 
+_SHARED_PARTS_OF_RESERVE = 8
 _SHORT_PERCENT = 9
 # A large disk that is shared with other programs is often nearly full, and yet has ample space.
 _SHORT_BYTES_MAX = 10 * 1024**3
@@ -24,6 +25,12 @@ def short_below_bytes(total_bytes: int) -> int:
 def exceeds_share(grown_bytes: int, spare_bytes: int) -> bool:
     """Return True if this growth is too much while ``spare_bytes`` are free above the reserve."""
     return 2 * grown_bytes > spare_bytes
+
+
+def shared_bytes(spare_bytes: int, reserve_bytes: int) -> int:
+    """Return the space from which shares are computed. It has a minimum, so that a quiet topic is
+    not rejected because something else has taken the space."""
+    return max(spare_bytes, reserve_bytes // _SHARED_PARTS_OF_RESERVE)
 
 
 class DiskShares:
@@ -44,6 +51,10 @@ class DiskShares:
         self.exhausted |= {topic_id}
         return True
 
+    def has_ample_share(self, topic_id: bytes, size_bytes: int, spare_bytes: int) -> bool:
+        """Return True if a topic would be within half of its share after this growth."""
+        return not exceeds_share(2 * (self._grown_bytes.get(topic_id, 0) + size_bytes), spare_bytes)
+
     def note_sizes(self, sizes: Mapping[bytes, int], spare_bytes: int) -> None:
         """Credit topics with the space that retention, trimming and sealing have freed. A topic is
         accepted again once it is within half of its share."""
@@ -58,5 +69,5 @@ class DiskShares:
         self.exhausted = frozenset(
             topic_id
             for topic_id in self.exhausted
-            if exceeds_share(2 * self._grown_bytes.get(topic_id, 0), spare_bytes)
+            if not self.has_ample_share(topic_id, 0, spare_bytes)
         )

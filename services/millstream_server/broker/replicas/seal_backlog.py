@@ -29,7 +29,7 @@ class SealBacklog:
         self.stuck_reason = failure
         if self._is_stalled and not failure:
             self.stuck_reason = (
-                f"records have waited for {age_ms // 60_000} minutes, and the backlog "
-                "is not shrinking; look for an open transaction, or lower log.seal.niceness if the "
-                "processors are busy"
+                f"sealing is stuck: records have waited for {age_ms // 60_000} minutes, and the "
+                "backlog is not shrinking; look for an open transaction, or lower "
+                "log.seal.niceness if the processors are busy"
             )

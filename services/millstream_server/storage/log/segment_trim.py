@@ -154,6 +154,8 @@ class SegmentTrimmer:
             return None
         piece_bytes = max(free_bytes // _FREE_PARTS, kept_bytes // _PIECES_MAX)
         piece = first if kept_bytes <= piece_bytes else spans.of_byte(oldest.size - piece_bytes)
+        if oldest.size - piece.start > free_bytes and directory.health.release_for_trim():
+            return self._begin(now_ms)
         if oldest.size - piece.start > free_bytes or files.recovery_point < oldest.tail.next_offset:
             self._lacks_space = lacked_space or not directory.trash.has_due
             if self._lacks_space and not lacked_space:

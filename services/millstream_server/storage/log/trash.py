@@ -30,6 +30,7 @@ class Trash:
         # Pairs of (monotonic time after which the path may be removed, path), in insertion order.
         self._kept: deque[tuple[int, str]] = deque()
         self._lock = Lock()
+        self._freeing = Lock()
 
     def take(self, paths: Iterable[str], keep_ms: int = 0) -> None:
         """Queue paths for removal after ``keep_ms``."""
@@ -48,9 +49,13 @@ class Trash:
     def free_some(self) -> bool:
         """Remove a limited amount of the data that is due, and return True if more is due.
 
-        Only one thread at a time may call this, and never the event loop. Raises StorageError, in
-        which case the remaining paths stay queued.
+        The event loop must not call this. Raises StorageError, in which case the remaining paths
+        stay queued.
         """
+        with self._freeing:
+            return self._free_some()
+
+    def _free_some(self) -> bool:
         bytes_left = _STEP_BYTES
         for _ in range(_STEP_FILES):
             path = self._next()

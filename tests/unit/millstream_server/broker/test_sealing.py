@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
+from random import Random
 
 import pytest
 from msgspec.structs import replace
@@ -50,10 +51,10 @@ def set_version(metadata: FakeMetadata, version: int) -> None:
     metadata.change(replace(metadata.image, metadata_version=version))
 
 
-async def write(node: BrokerNode, topic: str, **configs: str) -> Log:
+async def write(node: BrokerNode, topic: str, lines: list[bytes] = LINES, **configs: str) -> Log:
     topic_id = node.metadata.image.topic_ids.get(topic) or await node.lead(topic, **configs)
     call = node.stub.Produce()
-    await call.write(produce_request(topic_id, batch_of(*LINES)))
+    await call.write(produce_request(topic_id, batch_of(*lines)))
     assert not (await call.read()).results[0].error
     call.cancel()
     return node.replica(topic).log
@@ -148,6 +149,42 @@ async def test_sealing_continues_while_merges_fail(node: BrokerNode) -> None:
     worker.dies = lambda job: False
     await until(lambda: node.scrape("millstream_seal_rewritten_bytes_total", kind="merge"))
     assert log.segment_count == 2
+
+
+async def test_the_space_that_a_job_borrows_rejects_no_append(
+    node: BrokerNode, disk: SizedDisk
+) -> None:
+    worker = UnreliableWorker(node)
+    worker.may_run.clear()
+    disk.free_bytes = 80 * MIB
+    await write(node, "logs")
+    await until(lambda: worker.running)
+    disk.free_bytes = 40 * MIB
+    context = node.app.replicas.context
+    await context.disk.read_usage(context.reads)
+    await write(node, "quiet")
+
+
+async def test_a_log_that_would_grow_is_sealed_only_once_there_is_space(
+    node: BrokerNode, disk: SizedDisk
+) -> None:
+    disk.free_bytes = 80 * MIB
+    log = await write(node, "logs", [Random(1).randbytes(50_000)])
+    assert "would grow" in await until(lambda: stuck_reason(node))
+    assert not log.sealer.has_sealed
+    await until_sealed(await write(node, "logs.compressible"))
+    disk.free_bytes = 200 * MIB
+    await until_sealed(log)
+    await until(lambda: not stuck_reason(node))
+
+
+async def test_a_quiet_topic_is_not_blamed_for_a_nearly_full_disk(
+    node: BrokerNode, disk: SizedDisk
+) -> None:
+    disk.free_bytes = 64 * MIB + 1000
+    await until(lambda: node.app.replicas.context.disk.is_short)
+    for _ in range(3):
+        await write(node, "quiet")
 
 
 async def test_sealing_may_use_only_half_of_the_reserve(node: BrokerNode, disk: SizedDisk) -> None:

@@ -26,7 +26,7 @@ def test_a_filling_disk_is_reported_with_the_time_and_the_topics_that_the_caller
     )
     assert finding.text.startswith(
         "the disk of broker 1 is 91% full (9.0 GB free), and will be full in about 3 hours "
-        "(growing fastest: logs.noisy): "
+        "(growing fastest: logs.noisy): run `millstream topic trim TOPIC -o POSITION`"
     )
 
 
@@ -44,8 +44,8 @@ def test_a_limit_that_cannot_be_kept_is_reported():
 
 
 def test_sealing_that_makes_no_progress_is_reported():
-    [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_obstacle="a job keeps failing"))
+    [finding] = findings(DiskFacts(1, 10**11, 10**11, sealing_obstacle="sealing is stuck"))
     assert (finding.code, finding.text) == (
         "SEALING_STUCK",
-        "sealing is stuck on broker 1: a job keeps failing",
+        "on broker 1, sealing is stuck",
     )

@@ -3,20 +3,20 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.broker.maintenance.sealing.rules import free_bytes_min
+from millstream_server.broker.maintenance.sealing.rules import ample_bytes, free_bytes_min
 from millstream_server.broker.maintenance.writer_jobs import run_on_writer
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.runtime.system.worker_pool import CANCELLED_S
-from millstream_server.runtime.text.quantities import format_size
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_sealer import SealPlan
 from millstream_server.storage.model.seal_plan import RewriteKind
 from millstream_server.storage.sealed.jobs import Job, Result
+from millstream_server.storage.segment.names import SegmentName
 
 # Appends wait for a step on the writer thread. So while the broker receives records, each step is
 # followed by a pause of this many times its duration, up to a limit.
@@ -26,6 +26,9 @@ _PAUSE_S_MAX = 0.05
 _SAVING = 4
 # The size of a job's output is only an estimate, and appends need space too.
 _SPACE_CHECK_S = 0.1
+# The rewrites that wait for free space if they would enlarge a log.
+_OPTIONAL = (RewriteKind.SEAL, RewriteKind.MERGE, RewriteKind.REFRESH)
+_NO_SPACE = "there is too little free disk space; free some, or trim more records"
 
 
 class Rewriting:
@@ -37,6 +40,8 @@ class Rewriting:
         self._thread = thread
         # The logs whose latest job was stopped for lack of space.
         self._underestimated: WeakSet[Log] = WeakSet()
+        # The first source and the growth of a discarded result, so that its job is not repeated.
+        self._growth: WeakKeyDictionary[Log, tuple[SegmentName, int]] = WeakKeyDictionary()
 
     async def roll(self, log: Log) -> None:
         """Roll the active segment."""
@@ -45,13 +50,43 @@ class Rewriting:
     async def rewrite(self, log: Log, plan: SealPlan) -> bool:
         """Write the planned segment, and swap it in. Return False if the log has changed meanwhile.
         If this is cancelled, the next start of the broker removes the unfinished files."""
+        disk = self._context.disk
+        total_bytes, free_bytes = await disk.read_usage(self._thread)
         shrinks = plan.kind is RewriteKind.SEAL and log not in self._underestimated
-        await self._check_space(plan, plan.needed_bytes // (_SAVING if shrinks else 1))
+        output_bytes = plan.needed_bytes // (_SAVING if shrinks else 1)
+        if not total_bytes or free_bytes >= ample_bytes(plan.needed_bytes, total_bytes):
+            return await self._rewrite(log, plan)
+        await self._check_space(plan, output_bytes)
+        source, growth_bytes = self._growth.get(log, (None, 0))
+        if plan.kind in _OPTIONAL and source == plan.segments[0].name:
+            self._check_growth(log, plan, growth_bytes)
+        disk.is_lending = True
+        try:
+            is_replaced = await self._rewrite(log, plan)
+            while await run_job(self._thread, self._context.directory.trash.free_some):
+                pass  # The space is returned only when the sources are removed.
+            await disk.read_usage(self._thread)
+        finally:
+            disk.is_lending = False
+        return is_replaced
+
+    def _check_growth(self, log: Log, plan: SealPlan, growth_bytes: int) -> None:
+        """Records that do not compress take more space when they are sealed and indexed."""
+        if not self._context.disk.allows_growth(log.key.topic_id, growth_bytes):
+            self._growth[log] = plan.segments[0].name, growth_bytes
+            raise ServiceError(Reason.DISK_FULL, f"the segments would grow, and {_NO_SPACE}")
+
+    async def _rewrite(self, log: Log, plan: SealPlan) -> bool:
         rewrite = await run_job(self._thread, partial(log.sealer.begin, plan))
         discard = partial(log.sealer.discard, rewrite)
         try:
             result = await self._run_within_space(log, plan, rewrite.job)
             replacement = await run_job(self._thread, partial(log.sealer.finish, rewrite, result))
+            if plan.kind in _OPTIONAL:
+                old_bytes = sum(segment.disk_bytes for segment in plan.segments)
+                growth_bytes = replacement.segment.disk_bytes - old_bytes
+                self._check_growth(log, plan, growth_bytes)
+                self._context.disk.note_growth(log.key.topic_id, growth_bytes)
             is_replaced = await self._write(log, partial(log.replace_segments, replacement))
         except Exception:  # After a cancellation, the worker or the swap may still use the files.
             await run_job(self._thread, discard)
@@ -79,11 +114,10 @@ class Rewriting:
         total_bytes, free_bytes = await run_job(self._thread, context.directory.disk_usage)
         needed_bytes = output_bytes + free_bytes_min(plan.kind, context.disk.reserve_bytes)
         if total_bytes and free_bytes < needed_bytes:  # Some file systems report no size.
-            raise ServiceError(
-                Reason.DISK_FULL,
-                f"it needs {format_size(needed_bytes)} of free disk space, but only "
-                f"{format_size(free_bytes)} are free",
-            )
+            release = context.directory.health.release_for_trim
+            if plan.kind is not RewriteKind.TRIM or not await run_job(self._thread, release):
+                raise ServiceError(Reason.DISK_FULL, _NO_SPACE)
+            await self._check_space(plan, output_bytes)
 
     async def _write(self, log: Log, job: Callable[[], T]) -> T | None:
         context = self._context

@@ -3,6 +3,7 @@ use, without I/O."""
 
 from typing import NamedTuple
 
+from millstream_server.broker.replicas.disk_shares import short_below_bytes
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.seal_plan import RewriteKind
 
@@ -74,10 +75,16 @@ class RewriteQueue:
         return key
 
 
+def ample_bytes(source_bytes: int, total_bytes: int) -> int:
+    """Return the free space from which a rewrite cannot affect appends, even if its result is
+    several times as large as its sources."""
+    return 2 * short_below_bytes(total_bytes) + 4 * source_bytes
+
+
 def free_bytes_min(kind: RewriteKind, reserve_bytes: int) -> int:
     """Return the disk space that a rewrite must leave free while it runs.
 
-    Trimming and sealing free more space than they take, so they may borrow from the reserve. Other
+    Trimming and sealing usually free space, so they may borrow from the reserve. Other
     rewrites must not bring the broker close to rejecting appends.
     """
     if kind is RewriteKind.TRIM:
@@ -126,8 +133,8 @@ class Failures:
 
     @property
     def persistent_reason(self) -> str:
-        """Why a rewrite keeps failing, or an empty string."""
-        for failure in self._by_kind.values():
+        """Why the most urgent rewrite keeps failing, or an empty string."""
+        for _, failure in sorted(self._by_kind.items()):
             if failure.times >= _PERSISTENT_FAILURES:
                 return failure.reason
         return ""

@@ -13,7 +13,7 @@ from functools import partial
 import structlog
 
 from millstream_metadata.metadata_version import SEALING_VERSION
-from millstream_protocol.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.maintenance.sealing.rewriting import Rewriting
 from millstream_server.broker.maintenance.sealing.rules import (
     QUIET_MS_PARTS,
@@ -46,6 +46,7 @@ _CHECKED_PER_PASS = 1_000
 _UNCHANGED_PER_PASS = 100
 # The number of logs after which a pass lets other tasks run.
 _LOGS_PER_STEP = 250
+_NOT_TRIMMED = "deleted records are still on disk"
 
 
 class _Watched:
@@ -56,6 +57,7 @@ class _Watched:
         "idle_at",
         "planned_start",
         "replica",
+        "retry_free_bytes",
         "seen_offset",
         "settled_offset",
         "tail",
@@ -65,6 +67,8 @@ class _Watched:
         self.replica = replica
         self.tail = Tail()
         self.failures = Failures()
+        # After a lack of disk space, the free space from which the failures are outdated.
+        self.retry_free_bytes: int | None = None
         # The last stable offset in the latest pass, and in the one before. Only records below the
         # latter are sealed, so that consumers that keep up never need a worker.
         self.seen_offset = self.settled_offset = 0
@@ -115,7 +119,9 @@ class Sealing:
                 in_sync[watched.replica.log.key] = unsealed_bytes
             if appended_ms is not None:
                 age_ms = max(age_ms, wall_ms - appended_ms)
-            failure = failure or watched.failures.persistent_reason
+            reason = watched.failures.persistent_reason
+            if not failure or reason.startswith(_NOT_TRIMMED):
+                failure = reason
             if not count % _LOGS_PER_STEP:
                 await asyncio.sleep(0)
         self._context.lasting_backlog.update(in_sync, clock.monotonic_ms())
@@ -152,6 +158,8 @@ class Sealing:
     def _inspect(self, watched: _Watched) -> tuple[int, int | None]:
         """Queue a log's work. Return its unsealed bytes, and the append time of the oldest."""
         replica, log = watched.replica, watched.replica.log
+        if watched.retry_free_bytes and self._context.disk.free_bytes >= watched.retry_free_bytes:
+            watched.failures, watched.retry_free_bytes = Failures(), None
         # The writer thread may advance these during the inspection.
         offsets = log.start_offset, log.written_end_offset
         watched.settled_offset = watched.seen_offset
@@ -291,7 +299,10 @@ class Sealing:
         context, state = self._context, watched.replica.state
         context.counters.seal_failures += 1
         cause = error.message if isinstance(error, ServiceError) else "see the broker's log"
-        reason = f"a job to {kind.name.lower()} segments keeps failing: {cause}"
+        if isinstance(error, ServiceError | StorageError) and error.reason is Reason.DISK_FULL:
+            watched.retry_free_bytes = context.disk.free_bytes + context.disk.reserve_bytes // 4
+        effect = _NOT_TRIMMED if kind is RewriteKind.TRIM else "sealing is stuck"
+        reason = f"{effect}, because a job to {kind.name.lower()} segments keeps failing: {cause}"
         delay_ms = watched.failures.add(
             kind, reason, self._interval_ms, context.clock.monotonic_ms()
         )
