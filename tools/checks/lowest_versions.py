@@ -18,6 +18,8 @@ from packaging.requirements import Requirement
 ROOT = Path(__file__).resolve().parents[2]
 _DEVELOPMENT_EXTRAS = {"test", "dev", "fuzz"}
 _SDK, _SERVER = "tests/unit/millstream", "tests/unit/millstream_server"
+# The tests of sealing build Kafka batches with this client.
+_BATCH_BUILDER = "aiokafka[lz4,snappy,zstd]"
 _TESTS = (
     f"{_SDK}/record/test_compression.py",  # cramjam, backports-zstd
     f"{_SDK}/transport/test_header_fields.py",  # hpack
@@ -30,6 +32,8 @@ _TESTS = (
     f"{_SERVER}/cli/logs/test_search_commands.py",  # all layers of a node and the SDK
     f"{_SERVER}/logs/queries/test_query.py",  # google-re2, stringzilla
     f"{_SERVER}/logs/ingestion/test_otlp_layout.py",  # opentelemetry-proto
+    f"{_SERVER}/sealing/test_rewrite.py",  # pyarrow, numpy
+    f"{_SERVER}/logs/queries/test_sealed_results.py",
     f"{_SERVER}/broker/test_metrics.py",  # prometheus-client
     f"{_SERVER}/node/test_config.py",  # pydantic
     f"{_SERVER}/node/test_node.py",  # grpcio-health-checking, pysyncobj
@@ -67,6 +71,7 @@ def main(tests: Sequence[str]) -> int:
         python = f"{folder}/bin/python"
         pip = [sys.executable, "-m", "pip", "--python", python, "--disable-pip-version-check"]
         install = [*pip, "install", "--quiet", "--no-compile", "--editable", ".[all,test]", *pins]
+        install.append(_BATCH_BUILDER)
         test = [python, "-m", "pytest", "-rfEs", *tests]
         return subprocess.call(install, cwd=ROOT) or subprocess.call(test, cwd=ROOT)
 
