@@ -103,8 +103,10 @@ class Upkeep:
             began_ms = context.clock.monotonic_ms()
             more = False
             if context.disk.offline is None:
+                new_per_s = context.cold_reads.new_bytes_per_s(context.loop_time())
+                step = partial(context.directory.trash.free_some, new_per_s)
                 try:
-                    more = await run_job(self._thread, context.directory.trash.free_some)
+                    more = await run_job(self._thread, step)
                 except StorageError as error:
                     _log.error("removing deleted files failed", reason=str(error))
             took_ms = context.clock.monotonic_ms() - began_ms

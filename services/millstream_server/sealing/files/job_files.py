@@ -17,7 +17,7 @@ from millstream_server.storage.segment.scan import CorruptSegmentError
 
 _WRITE_BYTES = 256 * 1024
 # The sync of an append may have to wait for the dirty pages of other files, so a job leaves few.
-_SYNC_BYTES = 2 * 1024 * 1024
+_SYNC_BYTES = 256 * 1024
 _KINDS = {
     errno.ENOENT: FailureKind.MISSING,
     errno.ENOSPC: FailureKind.DISK_FULL,

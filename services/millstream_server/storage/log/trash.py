@@ -17,6 +17,10 @@ from millstream_server.storage.model.log_key import LOG_FOLDER
 # The maximum number of files and bytes that one step removes. A step takes about 20 ms.
 _STEP_FILES = 64
 _STEP_BYTES = 32 * 1024 * 1024
+# While records arrive, a step frees as much as is appended in this time, so that it delays them
+# little and yet keeps up.
+_STEP_S = 0.25
+_STEP_BYTES_MIN = 512 * 1024
 
 
 class Trash:
@@ -46,17 +50,19 @@ class Trash:
         """True if paths are due for removal, so that disk space will be freed soon."""
         return bool(self._due)
 
-    def free_some(self) -> bool:
+    def free_some(self, appended_bytes_per_s: float = 0) -> bool:
         """Remove a limited amount of the data that is due, and return True if more is due.
 
         The event loop must not call this. Raises StorageError, in which case the remaining paths
         stay queued.
         """
+        step_bytes = _STEP_BYTES
+        if appended_bytes_per_s:
+            step_bytes = min(step_bytes, max(_STEP_BYTES_MIN, int(appended_bytes_per_s * _STEP_S)))
         with self._freeing:
-            return self._free_some()
+            return self._free_some(step_bytes)
 
-    def _free_some(self) -> bool:
-        bytes_left = _STEP_BYTES
+    def _free_some(self, bytes_left: int) -> bool:
         for _ in range(_STEP_FILES):
             path = self._next()
             if path is None or bytes_left <= 0:

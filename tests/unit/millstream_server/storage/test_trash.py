@@ -36,6 +36,18 @@ def test_a_large_file_is_shortened_step_by_step() -> None:
     assert set_aside(appender) == []
 
 
+@pytest.mark.parametrize(
+    ("appended_per_s", "freed"), [(1000, MIB // 2), (16 * MIB, 4 * MIB), (900 * MIB, 32 * MIB)]
+)
+def test_a_step_follows_the_rate_of_appends(appended_per_s, freed) -> None:
+    appender = filled()
+    appender.log.delete_before(1)
+    [path] = [path for path in set_aside(appender) if path.endswith(".log.deleted")]
+    appender.files.damage(path, bytes(40 * MIB))
+    assert appender.directory.trash.free_some(appended_per_s)
+    assert len(appender.files.content(path)) == 40 * MIB - freed
+
+
 def test_many_files_take_several_steps() -> None:
     appender = filled(batches=100)
     appender.log.delete_before(100)
