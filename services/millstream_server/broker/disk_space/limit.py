@@ -19,7 +19,7 @@ from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.replicas.expired_records import measure
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.unsealed import lasting_bytes
+from millstream_server.broker.replicas.unsealed import is_in_isr, lasting_bytes
 from millstream_server.cluster.fan_out import TOO_OLD
 from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.text.quantities import format_size
@@ -27,6 +27,9 @@ from millstream_server.storage.model.log_key import LogKey
 
 _log = structlog.get_logger()
 _TIMEOUT_S = 5.0
+# After appends were rejected for lack of space, the limit does not wait for sealing for this long.
+# Otherwise a flood would be rejected again after each deletion.
+_URGENT_MS = 5 * 60_000
 
 
 class DiskLimit:
@@ -41,6 +44,7 @@ class DiskLimit:
         self.obstacle = ""
         #: The offsets that were deleted at this broker's request.
         self.deleted_records = 0
+        self._urgent_until_ms = 0
 
     @property
     def size_bytes(self) -> int | None:
@@ -72,11 +76,16 @@ class DiskLimit:
         replicas = list(self._replicas.by_key.values())
         limited = [replica for replica in replicas if is_limited(context, replica)]
         starts = {replica.log.key: replica.log.start_offset for replica in limited}
-        sizes = await self._expected_sizes(replicas)
+        now_ms = context.clock.monotonic_ms()
+        if any(map(self._is_rejected, limited)):
+            self._urgent_until_ms = now_ms + _URGENT_MS
+        is_urgent = now_ms < self._urgent_until_ms
+        sizes = await self._expected_sizes(replicas, is_urgent=is_urgent)
         by_topic: Counter[bytes] = Counter()
         for replica in limited:
             by_topic[replica.state.topic_id] += sizes[replica.log.key]
-        counted_bytes = sum(sizes.values()) + context.lasting_backlog.shared_bytes
+        shared_bytes = 0 if is_urgent else context.lasting_backlog.shared_bytes
+        counted_bytes = sum(sizes.values()) + shared_bytes
         excess_bytes = min(used_bytes, counted_bytes) - limit
         deletable = limit_plan.deletable_bytes(by_topic.total(), limit)
         requests = await self._plan(limited, by_topic, min(excess_bytes, deletable), limit)
@@ -96,8 +105,17 @@ class DiskLimit:
             )
         return next(filter(None, failures), "")
 
-    async def _expected_sizes(self, replicas: Sequence[Replica]) -> dict[LogKey, int]:
-        """Return the size of each log after the trimming and sealing that is already due."""
+    def _is_rejected(self, replica: Replica) -> bool:
+        """Return True if this disk has no space for the partition's producers."""
+        disk = self._context.disk
+        lacks_space = disk.rejection_reason or replica.state.topic_id in disk.rejected_topic_ids
+        return bool(lacks_space) and is_in_isr(self._context, replica)
+
+    async def _expected_sizes(
+        self, replicas: Sequence[Replica], *, is_urgent: bool
+    ) -> dict[LogKey, int]:
+        """Return the size of each log after the trimming and sealing that is already due. If space
+        is needed urgently, only replicas that are catching up may count on sealing."""
         # A log without a replica is about to be opened, repaired or removed.
         sizes = {
             log.key: log.retention.counted_bytes(0)
@@ -106,6 +124,8 @@ class DiskLimit:
         }
         for replica in replicas:
             log, lasting = replica.log, lasting_bytes(self._context, replica)
+            if is_urgent and is_in_isr(self._context, replica):
+                lasting = None
             size = log.retention.counted_bytes(lasting)
             if log.retention.has_deleted_offsets:
                 job = partial(log.retention.retained_bytes, lasting)

@@ -182,3 +182,21 @@ async def test_a_limit_frees_a_disk_that_is_too_full_for_sealing(start_broker, m
     await write(node)
     disk.free_bytes = MB
     await until(lambda: node.replica("logs").log.size_bytes < 2 * LIMIT)
+
+
+async def test_the_limit_stops_waiting_for_sealing_once_a_flood_is_rejected(start_broker):
+    disk = SmallDisk()
+    disk.node = node = await start_broker(config=config(disk_bytes_max=LIMIT), files=disk)
+    stop_sealing(node)
+    await node.lead("logs", segment_bytes=str(MB))
+    log = node.replica("logs").log
+    await write(node, count=20)
+    await assert_nothing_deleted(node)
+    request = produce_request(log.key.topic_id, batch_of(bytes(200_000)))
+    for _ in range(20):
+        async for _response in node.stub.Produce([request]):
+            pass  # Some of these are rejected.
+    for _ in range(3):
+        await until(lambda: log.size_bytes <= LIMIT + MB)
+        await until(lambda: not node.app.replicas.context.disk.is_short)
+        await write(node, count=10)
