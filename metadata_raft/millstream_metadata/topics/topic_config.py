@@ -179,8 +179,9 @@ _KEYS = (
         SEAL_ENABLE,
         "false",
         "Whether brokers rewrite committed records as compressed, indexed Parquet files. If unset, "
-        "it is true for log topics (log.topics). Compacted topics cannot be sealed. Segments that "
-        "are already sealed stay so.",
+        "it is true for log topics (log.topics). With false, sealed segments stay sealed. "
+        "Compacted topics cannot be sealed: enabling compaction unseals a topic's segments, which "
+        "then take their uncompressed size.",
         is_flag=True,
     ),
     _number(

@@ -1,7 +1,7 @@
-"""Describes how much a lower retention deletes."""
+"""Describes how much a lower retention deletes, and how much a topic grows if it is unsealed."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from millstream_server.runtime.text.quantities import counted, format_size
 
@@ -13,7 +13,49 @@ NOTHING = "nothing (all records are still within the new limit)"
 _RETENTION_KEYS = frozenset({"cleanup.policy", "retention.bytes", "retention.ms"})
 
 
-def amount_to_delete(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
+class Effects(NamedTuple):
+    """The effects of new settings on a topic's records. A text is empty if it does not apply."""
+
+    deleted_amount: str = ""
+    unsealing: str = ""
+
+
+def effects_of(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> Effects:
+    """Estimate the effects of a valid change of a topic's settings."""
+    return Effects(_amount_to_delete(admin, topic, changes), _unsealing(admin, topic, changes))
+
+
+def _unsealing(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
+    from millstream import MillstreamError, UnsupportedError
+
+    policy = changes.get("cleanup.policy") or ""
+    if "compact" not in policy:
+        return ""
+    unknown = "any sealed records, which grow to their uncompressed size"
+    try:
+        (usage,) = admin.describe_topic_usage([topic]).topics
+    except UnsupportedError:
+        return ""  # A broker of this age does not seal.
+    except MillstreamError as error:
+        growth = f"{unknown} (there is no estimate: {error})"
+    else:
+        if usage.sealed_disk_bytes:
+            size_bytes = usage.disk_bytes - usage.sealed_disk_bytes + usage.sealed_record_bytes
+            growth = (
+                f"the topic, so its replicas grow from {format_size(usage.disk_bytes)} to about "
+                f"{format_size(size_bytes)}"
+            )
+        elif usage.offline_partition_count:
+            growth = unknown
+        else:
+            return ""
+    losses = "a broker's disk limit may delete records of other log topics"
+    if "delete" in policy:
+        losses = f"any retention.bytes deletes the oldest records that no longer fit, and {losses}"
+    return f"compaction unseals {growth}; after up to 30 minutes, {losses}"
+
+
+def _amount_to_delete(admin: "Admin", topic: str, changes: Mapping[str, str | None]) -> str:
     """Describe what retention deletes after a change of a topic's settings. The result is empty if
     the change does not lower the retention. A failed estimate must not prevent the change, which
     may be needed to free a full disk."""

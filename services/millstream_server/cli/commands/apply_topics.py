@@ -7,10 +7,10 @@ from typing import Any
 from millstream import Admin, MillstreamError, TopicInfo
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.documents import document
-from millstream_server.cli.admin.retention_estimates import amount_to_delete
+from millstream_server.cli.admin.retention_estimates import Effects, effects_of
 from millstream_server.cli.commands.apply_file import DeclaredTopic
 from millstream_server.cli.commands.topic_config import (
-    confirm_deletions,
+    confirm_effects,
     note_change,
     note_ineffective,
 )
@@ -28,11 +28,11 @@ class MissingBrokersError(CommandError):
 
 @dataclass(frozen=True)
 class TopicChange:
-    """A validated declaration, with the amount that its retention deletes."""
+    """A validated declaration, with its effects on the stored records."""
 
     declared: DeclaredTopic
     existing: TopicInfo | None
-    amount: str = ""
+    effects: Effects
 
 
 def plan_topics(admin: Admin, topics: Sequence[DeclaredTopic]) -> list[TopicChange]:
@@ -70,12 +70,12 @@ def _plan(admin: Admin, topic: DeclaredTopic, existing: TopicInfo | None) -> Top
                 f"{nodes_are(node_ids, 'node')} not running: start all nodes, or declare a "
                 "replicationFactor"
             )
-        return TopicChange(topic, None)
+        return TopicChange(topic, None, Effects())
     if settings := topic.missing_settings(existing):
         gateway.alter_configs(admin, topic.name, settings, [], validate_only=True)
     if topic.partitions > len(existing.partitions):
         admin.create_partitions({topic.name: topic.partitions}, validate_only=True)
-    return TopicChange(topic, existing, amount_to_delete(admin, topic.name, settings))
+    return TopicChange(topic, existing, effects_of(admin, topic.name, settings))
 
 
 def _awaited_node_ids(admin: Admin, factor: int) -> list[int]:
@@ -96,12 +96,12 @@ def _awaited_node_ids(admin: Admin, factor: int) -> list[int]:
 def apply_topics(invocation: Invocation, admin: Admin, changes: Sequence[TopicChange]) -> None:
     """Make and report the changes, after one confirmation for all records that they delete."""
     if not invocation.dry_run:
-        confirm_deletions(invocation, {change.declared.name: change.amount for change in changes})
+        confirm_effects(invocation, {change.declared.name: change.effects for change in changes})
     for change in changes:
         if change.existing is None:
             _add(invocation, admin, change.declared)
         else:
-            _update(invocation, admin, change.declared, change.existing, change.amount)
+            _update(invocation, admin, change.declared, change.existing, change.effects)
 
 
 def _add(invocation: Invocation, admin: Admin, topic: DeclaredTopic) -> None:
@@ -116,12 +116,16 @@ def _add(invocation: Invocation, admin: Admin, topic: DeclaredTopic) -> None:
 
 
 def _update(
-    invocation: Invocation, admin: Admin, topic: DeclaredTopic, existing: TopicInfo, amount: str
+    invocation: Invocation,
+    admin: Admin,
+    topic: DeclaredTopic,
+    existing: TopicInfo,
+    effects: Effects,
 ) -> None:
     name = topic.name
     if settings := topic.missing_settings(existing):
         gateway.alter_configs(admin, name, settings, [], validate_only=invocation.dry_run)
-        note_change(invocation, name, settings, amount)
+        note_change(invocation, name, settings, effects)
         note_ineffective(invocation, document(existing), settings)
     if topic.partitions > len(existing.partitions):
         admin.create_partitions({name: topic.partitions}, validate_only=invocation.dry_run)

@@ -8,7 +8,7 @@ import typer
 
 from millstream_metadata.topics.inert_configs import INERT_KEYS
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.admin.retention_estimates import NOTHING, amount_to_delete
+from millstream_server.cli.admin.retention_estimates import NOTHING, Effects, effects_of
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
@@ -50,8 +50,9 @@ def alter_config(
     """Change the settings of a topic.
 
     The change is atomic: if one setting is invalid, no setting is changed. If the change lowers the
-    retention, the command estimates how much it deletes. In a terminal, it asks before it deletes
-    records. Use `--dry-run` to see only the estimate.
+    retention, the command estimates how much it deletes. If it makes a sealed topic compacted, the
+    command estimates how much the topic grows. In a terminal, it asks before it deletes or unseals
+    records. Use `--dry-run` to see only the estimates.
     """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
@@ -60,31 +61,43 @@ def alter_config(
         (described,) = gateway.describe_topics(admin, [topic])
         gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=True)
         changes = {**wanted, **dict.fromkeys(delete or ())}
-        amount = amount_to_delete(admin, topic, changes)
+        effects = effects_of(admin, topic, changes)
         if not invocation.dry_run:
-            confirm_deletions(invocation, {topic: amount})
+            confirm_effects(invocation, {topic: effects})
             gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=False)
-    note_change(invocation, topic, changes, amount)
+    note_change(invocation, topic, changes, effects)
     note_ineffective(invocation, described, wanted)
 
 
-def confirm_deletions(invocation: Invocation, amounts: Mapping[str, str]) -> None:
-    """Ask before retention deletes records, unless a script runs the command. ``amounts`` has the
-    result of ``amount_to_delete`` for each topic. Raises CommandError if the user declines."""
-    losses = "".join(
-        f"{topic}: retention would delete {amount}\n"
-        for topic, amount in amounts.items()
-        if amount not in ("", NOTHING)
+def confirm_effects(invocation: Invocation, by_topic: Mapping[str, Effects]) -> None:
+    """Ask before records are deleted or unsealed, unless a script runs the command. Raises
+    CommandError if the user declines."""
+    growth = "".join(
+        f"{topic}: {effects.unsealing}\n"
+        for topic, effects in by_topic.items()
+        if effects.unsealing
     )
-    if losses and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
-        invocation.confirm(f"{losses}Change the settings, and delete these records?")
+    losses = "".join(
+        f"{topic}: retention would delete {effects.deleted_amount}\n"
+        for topic, effects in by_topic.items()
+        if effects.deleted_amount not in ("", NOTHING)
+    )
+    if (growth or losses) and all(stream and stream.isatty() for stream in (sys.stdin, sys.stdout)):
+        verb = "delete" if losses else "unseal"
+        invocation.confirm(f"{growth}{losses}Change the settings, and {verb} these records?")
 
 
-def note_change(invocation: Invocation, topic: str, settings: Iterable[str], amount: str) -> None:
-    """Print the names of the changed settings, and the amount that retention deletes."""
+def note_change(
+    invocation: Invocation, topic: str, settings: Iterable[str], effects: Effects
+) -> None:
+    """Print the names of the changed settings, and their effects on the records."""
     verb = "could be changed" if invocation.dry_run else "changed"
     invocation.output.note(f"{topic}: {', '.join(settings)} {verb}")
-    if amount:
+    amount, unsealing = effects
+    if unsealing:
+        invocation.output.note(f"{topic}: {unsealing}")
+    # Records that are within a limit while they are sealed may exceed it afterwards.
+    if amount and not (unsealing and amount == NOTHING):
         deletes = "would delete" if invocation.dry_run else "will delete"
         invocation.output.note(f"{topic}: retention {deletes} {amount}")
 

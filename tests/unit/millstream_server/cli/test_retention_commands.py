@@ -16,6 +16,7 @@ from millstream.testing import Cluster
 from millstream_server.cli.main import main
 from millstream_server.cluster.health_rules import ClusterFacts, RetentionFacts, find_problems
 from millstream_server.runtime.system.production import SystemClock
+from tests.sealing import SEAL_AT_ONCE, wait_until_sealed
 from tests.waiting import wait_until
 
 DAY_MS = 86_400_000
@@ -208,3 +209,27 @@ def test_a_terminal_is_asked_before_records_are_deleted(operator, tmp_path, monk
             assert operator.described() == 90
         assert "write 7776000000 for 90d" in change("90d", exit_code=67)
         assert "one day is 86400000" in change("3M", exit_code=67)
+
+
+def test_a_terminal_is_asked_before_compaction_unseals_a_topic(operator, tmp_path, monkeypatch):
+    file = tmp_path / "declaration"
+    file.write_text("topics: [{name: logs, settings: {cleanup.policy: compact}}]")
+    alter = "topic alter-config logs -s cleanup.policy=compact,delete -s retention.bytes=1000000"
+    monkeypatch.setattr(sys, "stdin", io.StringIO("n\nn\ny\n"))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    with operator.started(**SEAL_AT_ONCE):
+        operator.admin.create_topics([NewTopic("logs", 1)])
+        assert "unseals" not in operator.run(f"{alter} --dry-run")
+        operator.write(value=b"x" * 200_000)
+        wait_until_sealed(operator.cluster.bootstrap_servers, "logs")
+        printed = operator.run(f"{alter} --dry-run")
+        assert "to about 2.0 MB; after up to 30 minutes, any retention.bytes deletes" in printed
+        assert "delete nothing" not in printed
+        assert "unseal these records? [y/N]" in operator.run(alter, exit_code=1)
+        printed = operator.run(f"cluster apply {file}", exit_code=1)
+        assert "logs: compaction unseals" in printed
+        assert "retention.bytes" not in printed
+        assert "compact" not in operator.run("topic describe logs")
+        operator.run(alter)
+        assert "compact" in operator.run("topic describe logs")
