@@ -46,6 +46,7 @@ class Code(StrEnum):
     DISK_REJECTS_TOPICS = "DISK_REJECTS_TOPICS"
     DISK_FILLING = "DISK_FILLING"
     DISK_LIMIT_EXCEEDED = "DISK_LIMIT_EXCEEDED"
+    LIMIT_DELETED_RECORDS = "LIMIT_DELETED_RECORDS"
     SEALING_STUCK = "SEALING_STUCK"
     LEADERLESS_PARTITIONS = "LEADERLESS_PARTITIONS"
     CORRUPT_PARTITIONS = "CORRUPT_PARTITIONS"
@@ -71,7 +72,7 @@ _CODE_BY_LOST_ROLE = {"broker": Code.NO_BROKER, "coordinator": Code.NO_COORDINAT
 
 
 class Finding(NamedTuple):
-    """A problem of the cluster."""
+    """A problem of the cluster, or a note if its severity is OK."""
 
     #: A ``Code``, unless a broker of another version reported the finding.
     code: str
@@ -140,6 +141,7 @@ class DiskFacts(NamedTuple):
     limit_bytes: int = 0
     limit_obstacle: str = ""
     sealing_obstacle: str = ""
+    limit_has_deleted: bool = False
 
 
 class ClusterFacts(NamedTuple):
@@ -209,6 +211,7 @@ def find_problems(
         *_check_voters(facts),
         *_check_listeners([node for node in facts.nodes if not node.fenced]),
         *_check_layout(facts, may_name),
+        *_note_deletions(facts.disks),
     ]
     return [
         *_check_nodes(facts.nodes),
@@ -343,6 +346,18 @@ def _above_limit(disk: DiskFacts) -> Finding:
     limit = format_size(disk.limit_bytes)
     text = f"broker {disk.node_id} cannot keep its disk limit of {limit}: {disk.limit_obstacle}"
     return Finding(Code.DISK_LIMIT_EXCEEDED, Severity.WARNING, text, (disk.node_id,))
+
+
+def _note_deletions(disks: Iterable[DiskFacts]) -> list[Finding]:
+    """This is no warning, because a broker is normally at its limit."""
+    node_ids = tuple(disk.node_id for disk in disks if disk.limit_has_deleted)
+    if not node_ids:
+        return []
+    text = (
+        f"{nodes_are(node_ids, 'broker')} enforcing the disk limit, which deleted the oldest "
+        "records of the largest log topics within the last hour"
+    )
+    return [Finding(Code.LIMIT_DELETED_RECORDS, Severity.OK, text, node_ids)]
 
 
 def _not_sealing(disk: DiskFacts) -> Finding:

@@ -83,6 +83,7 @@ class DiskReport(_message.Message):
     LIMIT_BYTES_FIELD_NUMBER: _builtins.int
     LIMIT_OBSTACLE_FIELD_NUMBER: _builtins.int
     SEALING_OBSTACLE_FIELD_NUMBER: _builtins.int
+    LIMIT_HAS_DELETED_FIELD_NUMBER: _builtins.int
     is_filling: _builtins.bool
     """True if little space is left, or if the logs will fill the disk within hours."""
     full_in_ms: _builtins.int
@@ -93,6 +94,8 @@ class DiskReport(_message.Message):
     """Why the broker cannot keep that limit. Empty if it can."""
     sealing_obstacle: _builtins.str
     """Why sealing makes no progress. Empty if it does."""
+    limit_has_deleted: _builtins.bool
+    """True if records were deleted within the last hour to keep the limit."""
     @_builtins.property
     def growing_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """Ids of the topics that cause the growth, fastest first."""
@@ -111,10 +114,11 @@ class DiskReport(_message.Message):
         limit_bytes: _builtins.int = ...,
         limit_obstacle: _builtins.str = ...,
         sealing_obstacle: _builtins.str = ...,
+        limit_has_deleted: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms", "full_in_ms", b"full_in_ms", "growing_topic_ids", b"growing_topic_ids", "is_filling", b"is_filling", "limit_bytes", b"limit_bytes", "limit_has_deleted", b"limit_has_deleted", "limit_obstacle", b"limit_obstacle", "rejected_topic_ids", b"rejected_topic_ids", "sealing_obstacle", b"sealing_obstacle"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__full_in_ms: _TypeAlias = _typing.Literal["full_in_ms"]  # noqa: Y015
     _WhichOneofArgType__full_in_ms: _TypeAlias = _typing.Literal["_full_in_ms", b"_full_in_ms"]  # noqa: Y015

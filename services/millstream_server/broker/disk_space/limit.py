@@ -30,6 +30,7 @@ _TIMEOUT_S = 5.0
 # After appends were rejected for lack of space, the limit does not wait for sealing for this long.
 # Otherwise a flood would be rejected again after each deletion.
 _URGENT_MS = 5 * 60_000
+_HOUR_MS = 3_600_000
 
 
 class DiskLimit:
@@ -45,6 +46,12 @@ class DiskLimit:
         #: The offsets that were deleted at this broker's request.
         self.deleted_records = 0
         self._urgent_until_ms = 0
+        self._reported_until_ms = 0
+
+    @property
+    def has_deleted(self) -> bool:
+        """True if records were deleted at this broker's request within the last hour."""
+        return self._context.clock.monotonic_ms() < self._reported_until_ms
 
     @property
     def size_bytes(self) -> int | None:
@@ -180,4 +187,5 @@ class DiskLimit:
             cause = "it needs an upgrade" if error.reason is Reason.UNSUPPORTED else error.reason
             return f"broker {state.leader_id}, a leader, did not delete records ({cause})"
         self.deleted_records += max(0, count)
+        self._reported_until_ms = self._context.clock.monotonic_ms() + _HOUR_MS
         return ""

@@ -60,6 +60,7 @@ class DiskMonitor:
             limit_bytes=self._limit.size_bytes or 0,
             limit_obstacle=self._limit.obstacle,
             sealing_obstacle=self._context.seal_backlog.stuck_reason,
+            limit_has_deleted=self._limit.has_deleted,
         )
 
     def _sizes(self) -> Counter[bytes]:

@@ -107,6 +107,7 @@ def _disk_facts(image: Image, response: GetBrokerUsageResponse) -> DiskFacts:
         limit_bytes=disk.limit_bytes,
         limit_obstacle=disk.limit_obstacle,
         sealing_obstacle=disk.sealing_obstacle,
+        limit_has_deleted=disk.limit_has_deleted,
     )
 
 

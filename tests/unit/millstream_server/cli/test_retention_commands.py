@@ -233,3 +233,13 @@ def test_a_terminal_is_asked_before_compaction_unseals_a_topic(operator, tmp_pat
         assert "compact" not in operator.run("topic describe logs")
         operator.run(alter)
         assert "compact" in operator.run("topic describe logs")
+
+
+def test_health_mentions_deletions_by_the_disk_limit_without_a_warning(operator):
+    with operator.started(log_retention_disk_bytes=2_000_000):
+        operator.admin.create_topics([UNSEALED])
+        assert "enforcing" not in operator.run("cluster health")
+        operator.write(value=bytes(500_000))
+        wait_until(lambda: "enforcing the disk limit" in operator.run("cluster health"), "the note")
+        note = operator.admin.describe_health().findings[-1]
+        assert (note.code, note.status, note.advisory) == ("LIMIT_DELETED_RECORDS", "OK", True)
