@@ -219,6 +219,9 @@ class _Limit(Fault):
         """Restore the limit, and restart the broker if its log directory is offline."""
         if self.world.cluster.is_running(self._name):
             resource.prlimit(self._pid, self.kind, self._before)
+            for pid in children(self._pid):  # A new worker has inherited the lower limit.
+                with contextlib.suppress(ProcessLookupError):
+                    resource.prlimit(pid, self.kind, self._before)
         return self.world.mend(self._name)
 
 

@@ -2,7 +2,8 @@
 
 import logging
 import sys
-from typing import Any
+from threading import RLock
+from typing import Any, TextIO
 
 import structlog
 
@@ -14,6 +15,32 @@ LEVELS = {
     "warning": logging.WARNING,
     "error": logging.ERROR,
 }
+
+
+class _Output:
+    """Writes rendered lines, and never raises. The log may be on the disk that has just filled, and
+    an exception from a logging call would end the task that handles the full disk."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+        self._lock = RLock()
+        self._failed_count = 0
+
+    def write(self, line: str) -> None:
+        """Write a line. The first success after failures also reports their number."""
+        with self._lock:
+            failed_count, self._failed_count = self._failed_count, 0
+            try:
+                # A failed write may have left a part of its line.
+                self._stream.write(f"\n{line}\n" if failed_count else f"{line}\n")
+                self._stream.flush()
+            except OSError:
+                self._failed_count = failed_count + 1
+                return
+            if failed_count:
+                structlog.get_logger().error("writing the log failed", line_count=failed_count)
+
+    debug = info = warning = error = critical = write
 
 
 def configure_logging(log_format: str, level: str, *, node_id: int | None = None) -> None:
@@ -46,10 +73,11 @@ def configure_logging(log_format: str, level: str, *, node_id: int | None = None
     ]
     if log_format != "json":
         shared.append(_escape_values)
+    output = _Output(sys.stderr)
     structlog.configure(
         processors=[*shared, renderer],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS[level]),
-        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
+        logger_factory=lambda *_: output,
         cache_logger_on_first_use=True,
     )
     handler = logging.StreamHandler(sys.stderr)

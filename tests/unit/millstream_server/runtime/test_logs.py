@@ -38,8 +38,27 @@ name = "a\x1b]0;title\x07"
 structlog.get_logger().info(name, group=name + "\nforged", groups=[name], exc_info=ValueError(name))
 logging.getLogger("asyncio").warning("%s", name)
 """
+FILLS_ITS_LOG = """
+import resource, structlog
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
+configure_logging("json", "info")
+limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+resource.setrlimit(resource.RLIMIT_FSIZE, (10, limits[1]))
+for _ in range(3):
+    structlog.get_logger().info("while full")
+resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+structlog.get_logger().info("afterwards")
+"""
 # The key "reason" always says why something happened.
 OTHER_NAMES_OF_REASON = {"error", "why", "cause"}
+
+
+def test_a_log_that_cannot_be_written_raises_nothing_and_is_reported_later(tmp_path) -> None:
+    with (tmp_path / "log").open("w") as log:
+        subprocess.run([sys.executable, "-Bc", FILLS_ITS_LOG], stderr=log, check=True, timeout=60)
+    line, report = map(json.loads, (tmp_path / "log").read_text().splitlines()[-2:])
+    assert (line["event"], report["event"]) == ("afterwards", "writing the log failed")
+    assert report["line_count"] in (2, 3)  # An unbuffered stream ignores the first, short write.
 
 
 def test_every_line_is_json_with_the_node_id_also_those_of_libraries() -> None:
