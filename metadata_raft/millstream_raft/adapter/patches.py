@@ -14,16 +14,38 @@ read these names. They are private, and only version 0.3.17 is known to have the
 """
 
 import logging
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import SimpleNamespace
 from typing import Any
-
-import pysyncobj.syncobj
 
 from millstream_raft.interfaces import Clock, Random
 
-syncobj: Any = pysyncobj.syncobj
+_ENCRYPTOR = "pysyncobj.encryptor"
+
+
+def _get_encryptor(password: str) -> Any:
+    from pysyncobj.encryptor import getEncryptor
+
+    return getEncryptor(password)  # type: ignore[no-untyped-call]
+
+
+def _import_syncobj() -> Any:
+    """Import PySyncObj, but defer its encryption module. Nodes never use that, and it loads a
+    library that takes 7 MB of memory."""
+    deferred: Any = SimpleNamespace(HAS_CRYPTO=True, getEncryptor=_get_encryptor)
+    is_deferred = sys.modules.setdefault(_ENCRYPTOR, deferred) is deferred
+    try:
+        import pysyncobj.syncobj
+    finally:
+        if is_deferred:
+            del sys.modules[_ENCRYPTOR]
+    return pysyncobj.syncobj
+
+
+syncobj: Any = _import_syncobj()
 VERSION: str = syncobj.VERSION
 SUPPORTED_VERSION = "0.3.17"
 _GLOBALS = (
