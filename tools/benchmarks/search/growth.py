@@ -4,13 +4,13 @@ from functools import partial
 from itertools import islice
 
 from tests.cluster.embedded_node import EmbeddedNode
-from tests.cluster.process_status import rss_megabytes
+from tests.cluster.process_status import children, rss_megabytes
 from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Lines, count_in
 from tools.benchmarks.search.loading import send
 from tools.benchmarks.search.nodes import new_topic, running_node, wait_for_sealing
 from tools.benchmarks.search.questions import HISTOGRAM, TRACE_ID, ask, questions_about
-from tools.benchmarks.search.timing import seconds_of, worker_pids
+from tools.benchmarks.search.timing import seconds_of
 from tools.figures import progress
 
 _GOALS_MS = {TRACE_ID: 1000, HISTOGRAM: 2000}
@@ -35,7 +35,7 @@ def measure_growth(megabytes: int, repeat: int, report: Report) -> None:
                 report.add(f"{label}, {name}, ms", *runs_ms, at_most=None if count else goal_ms)
             memory.append(rss_megabytes(node.pid))
             report.add(f"{label}, broker's memory, MB", memory[-1])
-            workers = sum(map(rss_megabytes, worker_pids(node.pid)))
+            workers = sum(map(rss_megabytes, children(node.pid)))
             report.add(f"{label}, workers' memory, MB", workers)
     growth = memory[1] / memory[0]
     report.at_most("broker's memory, growth with ten times the logs", growth, _MEMORY_GROWTH_MAX)

@@ -92,7 +92,7 @@ def count_in(megabytes: float) -> int:
 
 class Lines:
     """A log of ``count`` lines that ends now. Each iteration yields the same timestamps and values,
-    oldest first, and collects ``facts`` anew."""
+    oldest first, and collects ``facts`` again."""
 
     def __init__(self, count: int, span_ms: int = DAY_MS) -> None:
         self.count = count

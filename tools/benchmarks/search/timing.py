@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from tests.cluster.process_status import cpu_seconds
+from tests.cluster.process_status import children, cpu_seconds
 from tools.benchmarks.report import Report
 
 _TURNS_PER_RUN = 5
@@ -71,15 +71,10 @@ def printed_lines(*command: str) -> int:
     return subprocess.check_output(command, env={**os.environ, "LC_ALL": "C"}).count(b"\n")
 
 
-def worker_pids(pid: int) -> list[int]:
-    """Return the process ids of a broker's workers."""
-    return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
-
-
 def worker_cpu_seconds(pid: int) -> float:
     """Return the CPU time of a broker's workers so far, including those that have exited."""
     while True:
-        workers = worker_pids(pid)
+        workers = children(pid)
         # These fields are cutime and cstime of proc_pid_stat(5).
         ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
         with suppress(OSError):  # A worker has exited meanwhile.

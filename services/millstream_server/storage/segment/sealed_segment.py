@@ -104,10 +104,9 @@ class SealedSegment(Segment):
                     manifest = read_manifest(file)
             except (CorruptFileError, FileNotFoundError) as error:
                 raise UnreadableFileError(self.parquet_path, str(error)) from error
-            oldest_ms = min((group.min_sort_ms for group in manifest.groups), default=None)
             self._rows = RowSummary(
                 manifest.groups[0].first_offset if manifest.groups else None,
-                None if manifest.undecodable else oldest_ms,
+                manifest.min_sort_ms,
                 manifest.parser_version,
             )
         return self._rows
