@@ -1,0 +1,39 @@
+/** The fields that a list of lines shows as columns. */
+
+import { decode, type Field, type Line } from "./line";
+import schema from "./schema.json";
+
+export const DEFAULT_COLUMNS = ["level", "service"];
+const WIDTH_MIN = 8;
+const WIDTH_MAX = 36;
+const PREFIXES = ["", ...[...schema.nested, "message"].map((name) => `${name}.`)];
+
+/** True if a query finds the field under this name. */
+export function hasName(field: Field, name: string): boolean {
+  return PREFIXES.some((prefix) => field.name === prefix + name);
+}
+
+/** Returns the values of a field, or an empty text if the line lacks it. */
+export function cellText(line: Line, name: string): string {
+  if (name === "@topic") return line.topic;
+  if (name === "message") return line.message;
+  if (name === "request_id" && line.core?.requestId) return line.core.requestId;
+  const own = line.fields.filter((field) => hasName(field, name));
+  if (!own.length && name === "key" && line.key) return decode(line.key);
+  const headerNames = [name, `headers.${name}`];
+  const found = own.length
+    ? own
+    : line.headerFields.filter(({ name }) => headerNames.includes(name));
+  return found.map(({ value }) => value ?? "null").join(", ");
+}
+
+/** As `cellText`, except that the topic stands in for a missing service. */
+export function shownCell(line: Line, name: string): string {
+  return name === "service" ? line.source : cellText(line, name);
+}
+
+/** Returns the number of characters that fits a column's title and its values in these lines. */
+export function columnWidth(lines: readonly Line[], name: string): number {
+  const lengths = lines.map((line) => shownCell(line, name).length);
+  return Math.min(WIDTH_MAX, Math.max(WIDTH_MIN, name.length, ...lengths));
+}
