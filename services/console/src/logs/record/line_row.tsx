@@ -3,6 +3,7 @@
 import { ChevronRight } from "lucide-react";
 import { oneLine } from "../../text/escapes";
 import { day, preciseClock } from "../../text/times";
+import { DEFAULT_COLUMNS, hasName, shownCell } from "../model/columns";
 import type { Line } from "../model/line";
 import { nameInQuery, shownValue } from "../model/query";
 import { Details } from "./details";
@@ -11,6 +12,12 @@ import { Highlighted } from "./highlighted";
 const MESSAGE_LENGTH_MAX = 400;
 const VALUE_LENGTH_MAX = 80;
 const EXTRAS_MAX = 8;
+// A wrapped row shows this many times as much.
+const WRAP_FACTOR = 10;
+const CELL_CLASSES = new Map([
+  ["level", "level"],
+  ["service", "source"],
+]);
 
 interface Props {
   line: Line;
@@ -19,6 +26,8 @@ interface Props {
   showsDay?: boolean;
   /** In a long list, only one line is reached with the Tab key, and the others with the arrows. */
   isTabStop?: boolean;
+  columns?: readonly string[];
+  wraps?: boolean;
 }
 
 function Pair({ name, value, matches }: { name: string; value: string; matches: Line["matches"] }) {
@@ -32,8 +41,11 @@ function Pair({ name, value, matches }: { name: string; value: string; matches: 
   );
 }
 
-export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop }: Props) {
-  const { matches, message, extras } = line;
+export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop, ...layout }: Props) {
+  const { columns = DEFAULT_COLUMNS, wraps } = layout;
+  const factor = wraps ? WRAP_FACTOR : 1;
+  const { matches, message } = line;
+  const extras = line.extras.filter((field) => !columns.some((name) => hasName(field, name)));
   return (
     <>
       <button
@@ -49,14 +61,24 @@ export function LineRow({ line, isOpen, onToggle, showsDay, isTabStop }: Props) 
           {showsDay && `${day(line.timestampMs)} `}
           {preciseClock(line.timestampMs)}
         </time>
-        <span className="level">{oneLine(line.level, VALUE_LENGTH_MAX)}</span>
-        <span className="source">{oneLine(line.source, VALUE_LENGTH_MAX)}</span>
+        {columns.map((name) => (
+          <span
+            key={name}
+            className={CELL_CLASSES.get(name) ?? "cell"}
+            data-name={oneLine(name, VALUE_LENGTH_MAX)}
+          >
+            <Highlighted
+              text={oneLine(shownCell(line, name), VALUE_LENGTH_MAX * factor)}
+              matches={CELL_CLASSES.has(name) ? [] : matches}
+            />
+          </span>
+        ))}
         <span className={message ? "message" : "message only-fields"}>
-          <Highlighted text={oneLine(message, MESSAGE_LENGTH_MAX)} matches={matches} />
-          {!message && !extras.length && (
+          <Highlighted text={oneLine(message, MESSAGE_LENGTH_MAX * factor)} matches={matches} />
+          {!message && !line.extras.length && (
             <i>{line.value ? oneLine(line.text, VALUE_LENGTH_MAX) || "empty" : "null"}</i>
           )}
-          {extras.slice(0, EXTRAS_MAX).map(({ name, value = "null" }, index) => (
+          {extras.slice(0, EXTRAS_MAX * factor).map(({ name, value = "null" }, index) => (
             // biome-ignore lint/suspicious/noArrayIndexKey: the elements of an array share a name.
             <Pair key={index} name={name} value={value} matches={matches} />
           ))}
