@@ -1,16 +1,17 @@
 """Fixtures that several test folders use."""
 
-import logging
-
 import pytest
 import structlog
 
 
-@pytest.fixture(scope="module")
-def quiet_nodes():
-    """A ``Cluster`` lowers its logging only if structlog is unconfigured, and any earlier test that
-    captured logs has left it configured."""
-    before = structlog.get_config()["wrapper_class"]
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
+def _restore_logging():
+    """A ``Cluster`` lowers its logging only if structlog is unconfigured, and capturing logs leaves
+    it configured. The nodes of later tests would then log into the output of their commands."""
+    was_configured = structlog.is_configured()
     yield
-    structlog.configure(wrapper_class=before)
+    if not was_configured:
+        structlog.reset_defaults()
+
+
+logging_of_module = pytest.fixture(_restore_logging, scope="module", autouse=True)
+logging_of_test = pytest.fixture(_restore_logging, autouse=True)

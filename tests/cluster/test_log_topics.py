@@ -40,7 +40,6 @@ def look_up(client, *names):
     return client.call(request("metadata", 9, fields))
 
 
-@pytest.mark.usefixtures("quiet_nodes")
 def test_a_new_cluster_has_no_lines_and_readers_create_no_topic(capsys):
     with Cluster(config=PRODUCTION) as cluster:
 

@@ -91,9 +91,7 @@ def senders(cluster, syslog_port, tmp_path, monkeypatch):
     }
 
 
-def test_every_sender_creates_its_topic_and_its_line_is_found(
-    page, cluster, senders, capsys, quiet_nodes
-):
+def test_every_sender_creates_its_topic_and_its_line_is_found(page, cluster, senders, capsys):
     commands = (shlex.split(example.code) for example in examples(ROOT / "README.md"))
     first_search = next(words[1:] for words in commands if words[:2] == ["millstream", "search"])
 

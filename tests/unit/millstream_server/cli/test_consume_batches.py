@@ -24,7 +24,7 @@ def line(offset):
 
 
 @pytest.fixture(scope="module")
-def servers(quiet_nodes):
+def servers():
     with Cluster() as cluster, Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
         for offset in range(SINGLE):
             key = f"k{offset}" if offset % 2 else None

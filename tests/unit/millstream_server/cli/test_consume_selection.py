@@ -15,7 +15,7 @@ AGES = (9, 3, 8, 7, 1, 6)
 
 
 @pytest.fixture(scope="module")
-def servers(quiet_nodes):
+def servers():
     with Cluster() as cluster, Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
         for age in AGES:
             timestamp_ms = round((time.time() - age * 3600) * 1000)

@@ -16,7 +16,7 @@ COMPACTED = {
 
 
 @pytest.fixture(scope="module")
-def servers(quiet_nodes):
+def servers():
     """A cluster with the topic "state": offset 0 has the record "kept", 1 and 2 have none."""
     with Cluster(config={"log.cleaner.backoff.ms": 100}) as cluster:
         options = {"bootstrap_servers": cluster.bootstrap_servers}

@@ -59,7 +59,6 @@ def test_errors_tracebacks_and_log_messages_are_escaped(capsys, monkeypatch):
     assert capsys.readouterr().err.count(ESCAPED) == 4
 
 
-@pytest.mark.usefixtures("quiet_nodes")
 def test_records_are_escaped_on_a_terminal_and_exact_in_a_pipe(monkeypatch):
     def consume(*options, is_terminal):
         monkeypatch.setattr("sys.stdout", stream := Stream(is_terminal))

@@ -11,7 +11,7 @@ from millstream_server.cli.main import main
 
 
 @pytest.fixture(scope="module")
-def cluster(quiet_nodes):
+def cluster():
     with Cluster() as started:
         yield started
 

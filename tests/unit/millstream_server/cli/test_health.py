@@ -51,7 +51,7 @@ def test_an_unreachable_cluster_is_critical(capsys):
     assert "code: CLUSTER_UNAVAILABLE" in capsys.readouterr().out
 
 
-def test_health_is_reported_with_a_broker_down_and_without_a_quorum(capsys, quiet_nodes):
+def test_health_is_reported_with_a_broker_down_and_without_a_quorum(capsys):
     def check():
         exit_code = main(["health", "-b", survivor, "--format", "json"])
         document = json.loads(capsys.readouterr().out)

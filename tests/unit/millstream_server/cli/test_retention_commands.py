@@ -80,7 +80,7 @@ class Operator:
 
 
 @pytest.fixture
-def logged(quiet_nodes):
+def logged():
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.WARNING))
     with capture_logs() as lines:
         yield lines

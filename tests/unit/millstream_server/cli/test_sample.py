@@ -58,7 +58,7 @@ def test_the_incident_stands_out_in_the_errors_per_hour(lines):
 
 
 @pytest.fixture
-def servers(quiet_nodes, monkeypatch):
+def servers(monkeypatch):
     for module in ("feed", "traffic"):
         monkeypatch.setattr(f"millstream_server.cli.local.sample.{module}.HISTORY_MS", HOUR_MS)
     with Cluster() as cluster:

@@ -66,7 +66,7 @@ class Operator:
 
 
 @pytest.fixture(scope="module")
-def cluster(quiet_nodes):
+def cluster():
     with Cluster() as running:
         yield running
 
@@ -203,7 +203,7 @@ def test_the_state_topic_is_hidden_and_cannot_be_changed(operator, producer):
         assert "internal topic" in result.err, line
 
 
-def test_a_marker_that_an_unclean_election_lost_is_replaced_by_an_abort(quiet_nodes, capsys):
+def test_a_marker_that_an_unclean_election_lost_is_replaced_by_an_abort(capsys):
     with (
         Cluster(brokers=3) as cluster,
         Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,

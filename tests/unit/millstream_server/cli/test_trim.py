@@ -46,7 +46,7 @@ class Topic:
 
 
 @pytest.fixture(scope="module")
-def cluster(quiet_nodes):
+def cluster():
     with Cluster() as running:
         yield running
 
@@ -132,7 +132,7 @@ def test_a_trim_that_cannot_be_checked_succeeds_with_a_warning(topic, monkeypatc
     assert "cannot check that the records have left" in err
 
 
-def test_a_stopped_broker_is_named_until_it_has_removed_the_records(quiet_nodes, capsys):
+def test_a_stopped_broker_is_named_until_it_has_removed_the_records(capsys):
     with Cluster(brokers=3) as cluster:
         topic = Topic(cluster, capsys, replicas=3)
         follower = topic.column("replicaIds")[1][-1]

@@ -23,7 +23,7 @@ LINES = 300
 
 
 @pytest.fixture(scope="module")
-def address(quiet_nodes):
+def address():
     """Line n is written at n minutes past noon. Every hundredth line is an error."""
     with Cluster() as cluster:
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:

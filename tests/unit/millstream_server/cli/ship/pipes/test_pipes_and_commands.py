@@ -53,7 +53,7 @@ class Ship:
 
 
 @pytest.fixture(scope="module")
-def node(quiet_nodes):
+def node():
     with Cluster() as started:
         yield started.bootstrap_servers
 
