@@ -166,7 +166,8 @@ def up(
             restarts=not no_restart,
         )
     else:
-        _up_embedded(invocation, folder, port, kafka_port, config, given, sample, secured)
+        with ExitStack() as held:
+            _up_embedded(invocation, folder, port, kafka_port, config, given, sample, secured, held)
 
 
 def _up_embedded(
@@ -178,11 +179,13 @@ def _up_embedded(
     given: dict[str, str],
     sample: bool,
     secured: SecuredFolder | None,
+    held: ExitStack,
 ) -> None:
     from millstream_server.cli.local.announcement import Announcement
     from millstream_server.cli.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
     from millstream_server.runtime.network.addresses import own_address, split_address
+    from millstream_server.runtime.network.ports import claimed_port
 
     if (folder / CONNECTION_FILE).exists():
         raise CommandError(
@@ -205,7 +208,7 @@ def _up_embedded(
     if _CONSOLE_KEY not in loaded.origins:
         flags[_CONSOLE_KEY] = "true"
     if _ADMIN_KEY not in loaded.origins:
-        flags[_ADMIN_KEY] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
+        flags[_ADMIN_KEY] = f"127.0.0.1:{held.enter_context(claimed_port(_ADMIN_PORT))}"
     loaded = load_node_config(config_path, os.environ, flags)
     if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.has_kafka_listener:
         flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
@@ -468,11 +471,3 @@ def _port_taken(error: OSError) -> CommandError:
         f"{error} with --port (another 'millstream up' also takes the port after its own, unless "
         "it has --kafka-port)"
     )
-
-
-def _free_port(wanted: int) -> int:
-    """Return the port, or a free one if it is in use. The admin port must not prevent a start."""
-    from millstream_server.runtime.network.ports import ReservedPorts
-
-    with ReservedPorts() as ports:
-        return ports.take_preferred(wanted)

@@ -13,8 +13,8 @@ another server can take one.
 import itertools
 import random
 import socket
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from types import TracebackType
 
 from millstream_server.runtime.system.platform import CAN_SHARE_BOUND_PORT
@@ -116,3 +116,21 @@ class ReservedPorts:
         self._sockets[port] = held
         if not CAN_SHARE_BOUND_PORT:
             held.close()
+
+
+@contextmanager
+def claimed_port(preferred: int) -> Iterator[int]:
+    """Reserve a loopback port, or any free one if it is in use or claimed by another process.
+
+    Two processes can reserve the same port until one of them listens. The UDP port of that number
+    therefore serves as a lock.
+    """
+    with socket.socket(type=socket.SOCK_DGRAM) as lock, ReservedPorts() as ports:
+        try:
+            lock.bind((LOOPBACK, preferred))
+        except OSError:
+            preferred = 0
+        port = ports.take_preferred(preferred)
+        if port != preferred:
+            lock.close()
+        yield port

@@ -125,3 +125,18 @@ def test_named_listeners_are_rejected_where_they_would_be_ignored_or_unsafe(up, 
     assert "with --brokers each node has one listener" in capsys.readouterr().err
     assert up("--secure", *listeners, "-X", "listener.name.host.tls.enable=false") is None
     assert "--secure gives all listeners the same security" in capsys.readouterr().err
+
+
+def test_nodes_that_start_together_get_different_admin_ports(port, tmp_path, monkeypatch):
+    listeners = []
+
+    def start(number):
+        return main(["up", "--data", str(tmp_path / str(number)), "--port", str(number)])
+
+    def run_embedded(loaded, _):
+        listeners.append(loaded.config.admin_listener)
+        return start(port + 2) if len(listeners) == 1 else 0
+
+    monkeypatch.setattr("millstream_server.cli.local.embedded.run_embedded", run_embedded)
+    assert start(port) == 0
+    assert len(set(listeners)) == 2
