@@ -47,7 +47,7 @@ class MemoryCluster:
             for place, records in self._records.items()
         }
 
-    async def search(self, query="", **fields):
+    async def search(self, query="", aggregation=None, **fields):
         """Return one response with all hits and counts, and with the last progress and cursor."""
         request = search_pb.SearchRequest(query=query, **fields)
         position = starting_position(request, NOW_MS)
@@ -61,7 +61,9 @@ class MemoryCluster:
             memory_bytes=self.memory_bytes,
             routing=SimpleNamespace(image=image),
         )
-        search = Search(context, self, MergeMemory(self.memory_bytes), request, None, position, [])
+        search = Search(
+            context, self, MergeMemory(self.memory_bytes), request, None, position, [], aggregation
+        )
         result = search_pb.SearchResponse()
         async for response in search.responses():
             result.ClearField("progress")

@@ -246,7 +246,8 @@ func (x *SearchOffsets) GetEndOffset() uint64 {
 	return 0
 }
 
-// How hits are grouped for counting. Without fields and without an interval, there is one group.
+// How hits are grouped for counting. Without fields and without an interval, there is one group. A *series* is a combination of the
+// fields' values, and has a group in each time bucket. If you set `statistics` or `top`, check `SearchProgress.supports_statistics`.
 type SearchCounting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to four fields, named as in a query.
@@ -254,7 +255,17 @@ type SearchCounting struct {
 	// The length of a time bucket, milliseconds. Zero: do not group by time.
 	IntervalMs uint64 `protobuf:"varint,2,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	// A time at which a bucket begins, such as a local midnight, milliseconds since 1970 UTC.
-	OriginMs      int64 `protobuf:"varint,3,opt,name=origin_ms,json=originMs,proto3" json:"origin_ms,omitempty"`
+	OriginMs int64 `protobuf:"varint,3,opt,name=origin_ms,json=originMs,proto3" json:"origin_ms,omitempty"`
+	// Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
+	// a percentile such as `p95(FIELD)` or `p99.9(FIELD)`.
+	Statistics []string `protobuf:"bytes,4,rep,name=statistics,proto3" json:"statistics,omitempty"`
+	// Return only this many series, at most 10,000: those that rank highest over the whole time range. Zero: all series.
+	Top uint32 `protobuf:"varint,5,opt,name=top,proto3" json:"top,omitempty"`
+	// The entry of `statistics` by which series are ranked and groups are sorted, largest first. Empty or `count`: the number of hits.
+	TopBy string `protobuf:"bytes,6,opt,name=top_by,json=topBy,proto3" json:"top_by,omitempty"`
+	// If the groups do not fit into the broker's memory, return the top series instead of failing with REQUEST_TOO_LARGE. `top` implies
+	// this. See `SearchProgress.cut`.
+	AllowCut      bool `protobuf:"varint,7,opt,name=allow_cut,json=allowCut,proto3" json:"allow_cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,12 +321,40 @@ func (x *SearchCounting) GetOriginMs() int64 {
 	return 0
 }
 
+func (x *SearchCounting) GetStatistics() []string {
+	if x != nil {
+		return x.Statistics
+	}
+	return nil
+}
+
+func (x *SearchCounting) GetTop() uint32 {
+	if x != nil {
+		return x.Top
+	}
+	return 0
+}
+
+func (x *SearchCounting) GetTopBy() string {
+	if x != nil {
+		return x.TopBy
+	}
+	return ""
+}
+
+func (x *SearchCounting) GetAllowCut() bool {
+	if x != nil {
+		return x.AllowCut
+	}
+	return false
+}
+
 // The next part of the result. A response without hits or counts only reports progress.
 type SearchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next hits.
 	Hits []*SearchHit `protobuf:"bytes,1,rep,name=hits,proto3" json:"hits,omitempty"`
-	// Final counts, sent after the scan. They are sorted by time bucket, and then by descending count. Empty groups are omitted.
+	// Final counts, sent after the scan. They are sorted by time bucket, and then by `SearchCounting.top_by`. Empty groups are omitted.
 	Counts []*SearchCount `protobuf:"bytes,2,rep,name=counts,proto3" json:"counts,omitempty"`
 	// The state of the search. Always set.
 	Progress *SearchProgress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
@@ -647,7 +686,9 @@ type SearchCount struct {
 	Condition string `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
 	// The number of hits in the time bucket, or in the whole search without buckets. It is less than the sum of the counts if groups
 	// overlap. Zero from brokers of version 0.3.0, whose groups never overlap.
-	BucketTotal   uint64 `protobuf:"varint,5,opt,name=bucket_total,json=bucketTotal,proto3" json:"bucket_total,omitempty"`
+	BucketTotal uint64 `protobuf:"varint,5,opt,name=bucket_total,json=bucketTotal,proto3" json:"bucket_total,omitempty"`
+	// The result for each of `SearchCounting.statistics`.
+	Statistics    []*SearchStatistic `protobuf:"bytes,6,rep,name=statistics,proto3" json:"statistics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -717,6 +758,170 @@ func (x *SearchCount) GetBucketTotal() uint64 {
 	return 0
 }
 
+func (x *SearchCount) GetStatistics() []*SearchStatistic {
+	if x != nil {
+		return x.Statistics
+	}
+	return nil
+}
+
+// A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+// is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+type SearchStatistic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` is always set.
+	Value *float64 `protobuf:"fixed64,1,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded.
+	LargeInteger string `protobuf:"bytes,2,opt,name=large_integer,json=largeInteger,proto3" json:"large_integer,omitempty"`
+	// Zero if the result is exact. Otherwise, it differs from the true one by at most this share: always for a percentile, and in 99%
+	// of all cases for `distinct`.
+	RelativeError float64 `protobuf:"fixed64,3,opt,name=relative_error,json=relativeError,proto3" json:"relative_error,omitempty"`
+	// The number of values that were skipped because they are not numbers. `SearchProgress.warnings` reports them too.
+	SkippedValues uint64 `protobuf:"varint,4,opt,name=skipped_values,json=skippedValues,proto3" json:"skipped_values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchStatistic) Reset() {
+	*x = SearchStatistic{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchStatistic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchStatistic) ProtoMessage() {}
+
+func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchStatistic.ProtoReflect.Descriptor instead.
+func (*SearchStatistic) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SearchStatistic) GetValue() float64 {
+	if x != nil && x.Value != nil {
+		return *x.Value
+	}
+	return 0
+}
+
+func (x *SearchStatistic) GetLargeInteger() string {
+	if x != nil {
+		return x.LargeInteger
+	}
+	return ""
+}
+
+func (x *SearchStatistic) GetRelativeError() float64 {
+	if x != nil {
+		return x.RelativeError
+	}
+	return 0
+}
+
+func (x *SearchStatistic) GetSkippedValues() uint64 {
+	if x != nil {
+		return x.SkippedValues
+	}
+	return 0
+}
+
+// Describes the series that a count omits. The returned groups are complete: a cut never changes their counts or statistics.
+type SearchCut struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of series that are returned.
+	ReturnedSeries uint64 `protobuf:"varint,1,opt,name=returned_series,json=returnedSeries,proto3" json:"returned_series,omitempty"`
+	// The number of all series. Unset: there were too many to count.
+	TotalSeries *uint64 `protobuf:"varint,2,opt,name=total_series,json=totalSeries,proto3,oneof" json:"total_series,omitempty"`
+	// No omitted series ranks higher than a returned one.
+	RankingIsExact bool `protobuf:"varint,3,opt,name=ranking_is_exact,json=rankingIsExact,proto3" json:"ranking_is_exact,omitempty"`
+	// No omitted series has a larger value of `SearchCounting.top_by`, apart from that statistic's error. Unset: none has a value.
+	OmittedMax *float64 `protobuf:"fixed64,4,opt,name=omitted_max,json=omittedMax,proto3,oneof" json:"omitted_max,omitempty"`
+	// The same facts as sentences for people. They are also among the `warnings`, unless the result is exactly the requested top.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SearchCut) Reset() {
+	*x = SearchCut{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SearchCut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SearchCut) ProtoMessage() {}
+
+func (x *SearchCut) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SearchCut.ProtoReflect.Descriptor instead.
+func (*SearchCut) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SearchCut) GetReturnedSeries() uint64 {
+	if x != nil {
+		return x.ReturnedSeries
+	}
+	return 0
+}
+
+func (x *SearchCut) GetTotalSeries() uint64 {
+	if x != nil && x.TotalSeries != nil {
+		return *x.TotalSeries
+	}
+	return 0
+}
+
+func (x *SearchCut) GetRankingIsExact() bool {
+	if x != nil {
+		return x.RankingIsExact
+	}
+	return false
+}
+
+func (x *SearchCut) GetOmittedMax() float64 {
+	if x != nil && x.OmittedMax != nil {
+		return *x.OmittedMax
+	}
+	return 0
+}
+
+func (x *SearchCut) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // How far a search has come.
 type SearchProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -750,14 +955,19 @@ type SearchProgress struct {
 	TransactionHints []string `protobuf:"bytes,13,rep,name=transaction_hints,json=transactionHints,proto3" json:"transaction_hints,omitempty"`
 	// The `hints` that say why the query cannot work on some of the searched lines, for example because none has a field that it
 	// names. Show them even if there are hits. Most appear only when the search of the stored records ends.
-	Warnings      []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`.
+	Cut *SearchCut `protobuf:"bytes,15,opt,name=cut,proto3" json:"cut,omitempty"`
+	// True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
+	// after it.
+	SupportsStatistics bool `protobuf:"varint,16,opt,name=supports_statistics,json=supportsStatistics,proto3" json:"supports_statistics,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *SearchProgress) Reset() {
 	*x = SearchProgress{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +979,7 @@ func (x *SearchProgress) String() string {
 func (*SearchProgress) ProtoMessage() {}
 
 func (x *SearchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +992,7 @@ func (x *SearchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProgress.ProtoReflect.Descriptor instead.
 func (*SearchProgress) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SearchProgress) GetPartitionsTotal() uint32 {
@@ -883,6 +1093,20 @@ func (x *SearchProgress) GetWarnings() []string {
 	return nil
 }
 
+func (x *SearchProgress) GetCut() *SearchCut {
+	if x != nil {
+		return x.Cut
+	}
+	return nil
+}
+
+func (x *SearchProgress) GetSupportsStatistics() bool {
+	if x != nil {
+		return x.SupportsStatistics
+	}
+	return false
+}
+
 // A partition whose hits may be missing.
 type SearchFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -902,7 +1126,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1138,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1151,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -990,12 +1214,18 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12!\n" +
 	"\fstart_offset\x18\x02 \x01(\x04R\vstartOffset\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x03 \x01(\x04R\tendOffset\"f\n" +
+	"end_offset\x18\x03 \x01(\x04R\tendOffset\"\xcc\x01\n" +
 	"\x0eSearchCounting\x12\x16\n" +
 	"\x06fields\x18\x01 \x03(\tR\x06fields\x12\x1f\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04R\n" +
 	"intervalMs\x12\x1b\n" +
-	"\torigin_ms\x18\x03 \x01(\x03R\boriginMs\"\xc5\x01\n" +
+	"\torigin_ms\x18\x03 \x01(\x03R\boriginMs\x12\x1e\n" +
+	"\n" +
+	"statistics\x18\x04 \x03(\tR\n" +
+	"statistics\x12\x10\n" +
+	"\x03top\x18\x05 \x01(\rR\x03top\x12\x15\n" +
+	"\x06top_by\x18\x06 \x01(\tR\x05topBy\x12\x1b\n" +
+	"\tallow_cut\x18\a \x01(\bR\ballowCut\"\xc5\x01\n" +
 	"\x0eSearchResponse\x12,\n" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
@@ -1043,14 +1273,32 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
 	"_exceptionB\r\n" +
 	"\v_request_idB\x11\n" +
-	"\x0f_standard_level\"\xbd\x01\n" +
+	"\x0f_standard_level\"\xfd\x01\n" +
 	"\vSearchCount\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1c\n" +
 	"\tcondition\x18\x04 \x01(\tR\tcondition\x12!\n" +
-	"\fbucket_total\x18\x05 \x01(\x04R\vbucketTotalB\x12\n" +
-	"\x10_bucket_start_ms\"\xc2\x04\n" +
+	"\fbucket_total\x18\x05 \x01(\x04R\vbucketTotal\x12>\n" +
+	"\n" +
+	"statistics\x18\x06 \x03(\v2\x1e.millstream.v1.SearchStatisticR\n" +
+	"statisticsB\x12\n" +
+	"\x10_bucket_start_ms\"\xa9\x01\n" +
+	"\x0fSearchStatistic\x12\x19\n" +
+	"\x05value\x18\x01 \x01(\x01H\x00R\x05value\x88\x01\x01\x12#\n" +
+	"\rlarge_integer\x18\x02 \x01(\tR\flargeInteger\x12%\n" +
+	"\x0erelative_error\x18\x03 \x01(\x01R\rrelativeError\x12%\n" +
+	"\x0eskipped_values\x18\x04 \x01(\x04R\rskippedValuesB\b\n" +
+	"\x06_value\"\xe7\x01\n" +
+	"\tSearchCut\x12'\n" +
+	"\x0freturned_series\x18\x01 \x01(\x04R\x0ereturnedSeries\x12&\n" +
+	"\ftotal_series\x18\x02 \x01(\x04H\x00R\vtotalSeries\x88\x01\x01\x12(\n" +
+	"\x10ranking_is_exact\x18\x03 \x01(\bR\x0erankingIsExact\x12$\n" +
+	"\vomitted_max\x18\x04 \x01(\x01H\x01R\n" +
+	"omittedMax\x88\x01\x01\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessageB\x0f\n" +
+	"\r_total_seriesB\x0e\n" +
+	"\f_omitted_max\"\x9f\x05\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -1067,7 +1315,9 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x05hints\x18\v \x03(\tR\x05hints\x12#\n" +
 	"\rnegated_hints\x18\f \x03(\tR\fnegatedHints\x12+\n" +
 	"\x11transaction_hints\x18\r \x03(\tR\x10transactionHints\x12\x1a\n" +
-	"\bwarnings\x18\x0e \x03(\tR\bwarningsB\r\n" +
+	"\bwarnings\x18\x0e \x03(\tR\bwarnings\x12*\n" +
+	"\x03cut\x18\x0f \x01(\v2\x18.millstream.v1.SearchCutR\x03cut\x12/\n" +
+	"\x13supports_statistics\x18\x10 \x01(\bR\x12supportsStatisticsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
 	"\t_until_ms\"\xad\x01\n" +
@@ -1093,7 +1343,7 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),    // 0: millstream.v1.SearchRequest
 	(*SearchOffsets)(nil),    // 1: millstream.v1.SearchOffsets
@@ -1102,28 +1352,32 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchHit)(nil),        // 4: millstream.v1.SearchHit
 	(*LogLine)(nil),          // 5: millstream.v1.LogLine
 	(*SearchCount)(nil),      // 6: millstream.v1.SearchCount
-	(*SearchProgress)(nil),   // 7: millstream.v1.SearchProgress
-	(*SearchFailure)(nil),    // 8: millstream.v1.SearchFailure
-	(*SubscribedRecord)(nil), // 9: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),         // 10: millstream.v1.ErrorReason
+	(*SearchStatistic)(nil),  // 7: millstream.v1.SearchStatistic
+	(*SearchCut)(nil),        // 8: millstream.v1.SearchCut
+	(*SearchProgress)(nil),   // 9: millstream.v1.SearchProgress
+	(*SearchFailure)(nil),    // 10: millstream.v1.SearchFailure
+	(*SubscribedRecord)(nil), // 11: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),         // 12: millstream.v1.ErrorReason
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
 	1,  // 1: millstream.v1.SearchRequest.offsets:type_name -> millstream.v1.SearchOffsets
 	4,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
 	6,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
-	7,  // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	9,  // 5: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	9,  // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
+	11, // 5: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
 	5,  // 6: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	8,  // 7: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	10, // 8: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 9: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	3,  // 10: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	10, // [10:11] is the sub-list for method output_type
-	9,  // [9:10] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	7,  // 7: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	10, // 8: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	8,  // 9: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	12, // 10: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 11: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	3,  // 12: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	12, // [12:13] is the sub-list for method output_type
+	11, // [11:12] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1137,13 +1391,15 @@ func file_millstream_v1_search_service_proto_init() {
 	file_millstream_v1_search_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[8].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -140,20 +140,40 @@ Global___SearchOffsets: _TypeAlias = SearchOffsets  # noqa: Y015
 
 @_typing.final
 class SearchCounting(_message.Message):
-    """How hits are grouped for counting. Without fields and without an interval, there is one group."""
+    """How hits are grouped for counting. Without fields and without an interval, there is one group. A *series* is a combination of the
+    fields' values, and has a group in each time bucket. If you set `statistics` or `top`, check `SearchProgress.supports_statistics`.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     FIELDS_FIELD_NUMBER: _builtins.int
     INTERVAL_MS_FIELD_NUMBER: _builtins.int
     ORIGIN_MS_FIELD_NUMBER: _builtins.int
+    STATISTICS_FIELD_NUMBER: _builtins.int
+    TOP_FIELD_NUMBER: _builtins.int
+    TOP_BY_FIELD_NUMBER: _builtins.int
+    ALLOW_CUT_FIELD_NUMBER: _builtins.int
     interval_ms: _builtins.int
     """The length of a time bucket, milliseconds. Zero: do not group by time."""
     origin_ms: _builtins.int
     """A time at which a bucket begins, such as a local midnight, milliseconds since 1970 UTC."""
+    top: _builtins.int
+    """Return only this many series, at most 10,000: those that rank highest over the whole time range. Zero: all series."""
+    top_by: _builtins.str
+    """The entry of `statistics` by which series are ranked and groups are sorted, largest first. Empty or `count`: the number of hits."""
+    allow_cut: _builtins.bool
+    """If the groups do not fit into the broker's memory, return the top series instead of failing with REQUEST_TOO_LARGE. `top` implies
+    this. See `SearchProgress.cut`.
+    """
     @_builtins.property
     def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to four fields, named as in a query."""
+
+    @_builtins.property
+    def statistics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
+        a percentile such as `p95(FIELD)` or `p99.9(FIELD)`.
+        """
 
     def __init__(
         self,
@@ -161,10 +181,14 @@ class SearchCounting(_message.Message):
         fields: _abc.Iterable[_builtins.str] | None = ...,
         interval_ms: _builtins.int = ...,
         origin_ms: _builtins.int = ...,
+        statistics: _abc.Iterable[_builtins.str] | None = ...,
+        top: _builtins.int = ...,
+        top_by: _builtins.str = ...,
+        allow_cut: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "interval_ms", b"interval_ms", "origin_ms", b"origin_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_cut", b"allow_cut", "fields", b"fields", "interval_ms", b"interval_ms", "origin_ms", b"origin_ms", "statistics", b"statistics", "top", b"top", "top_by", b"top_by"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -188,7 +212,7 @@ class SearchResponse(_message.Message):
 
     @_builtins.property
     def counts(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchCount]:
-        """Final counts, sent after the scan. They are sorted by time bucket, and then by descending count. Empty groups are omitted."""
+        """Final counts, sent after the scan. They are sorted by time bucket, and then by `SearchCounting.top_by`. Empty groups are omitted."""
 
     @_builtins.property
     def progress(self) -> Global___SearchProgress:
@@ -394,6 +418,7 @@ class SearchCount(_message.Message):
     COUNT_FIELD_NUMBER: _builtins.int
     CONDITION_FIELD_NUMBER: _builtins.int
     BUCKET_TOTAL_FIELD_NUMBER: _builtins.int
+    STATISTICS_FIELD_NUMBER: _builtins.int
     bucket_start_ms: _builtins.int
     """The start of the time bucket, milliseconds since 1970 UTC. Unset without `SearchCounting.interval_ms`."""
     count: _builtins.int
@@ -412,6 +437,10 @@ class SearchCount(_message.Message):
         abbreviated as `start…[digest]…end`, which a query accepts in place of the value.
         """
 
+    @_builtins.property
+    def statistics(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchStatistic]:
+        """The result for each of `SearchCounting.statistics`."""
+
     def __init__(
         self,
         *,
@@ -420,16 +449,102 @@ class SearchCount(_message.Message):
         count: _builtins.int = ...,
         condition: _builtins.str = ...,
         bucket_total: _builtins.int = ...,
+        statistics: _abc.Iterable[Global___SearchStatistic] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms", "bucket_total", b"bucket_total", "condition", b"condition", "count", b"count", "values", b"values"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms", "bucket_start_ms", b"bucket_start_ms", "bucket_total", b"bucket_total", "condition", b"condition", "count", b"count", "statistics", b"statistics", "values", b"values"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__bucket_start_ms: _TypeAlias = _typing.Literal["bucket_start_ms"]  # noqa: Y015
     _WhichOneofArgType__bucket_start_ms: _TypeAlias = _typing.Literal["_bucket_start_ms", b"_bucket_start_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bucket_start_ms) -> _WhichOneofReturnType__bucket_start_ms | None: ...
 
 Global___SearchCount: _TypeAlias = SearchCount  # noqa: Y015
+
+@_typing.final
+class SearchStatistic(_message.Message):
+    """A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+    is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VALUE_FIELD_NUMBER: _builtins.int
+    LARGE_INTEGER_FIELD_NUMBER: _builtins.int
+    RELATIVE_ERROR_FIELD_NUMBER: _builtins.int
+    SKIPPED_VALUES_FIELD_NUMBER: _builtins.int
+    value: _builtins.float
+    """The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` is always set."""
+    large_integer: _builtins.str
+    """The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded."""
+    relative_error: _builtins.float
+    """Zero if the result is exact. Otherwise, it differs from the true one by at most this share: always for a percentile, and in 99%
+    of all cases for `distinct`.
+    """
+    skipped_values: _builtins.int
+    """The number of values that were skipped because they are not numbers. `SearchProgress.warnings` reports them too."""
+    def __init__(
+        self,
+        *,
+        value: _builtins.float | None = ...,
+        large_integer: _builtins.str = ...,
+        relative_error: _builtins.float = ...,
+        skipped_values: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "value", b"value"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_value", b"_value", "large_integer", b"large_integer", "relative_error", b"relative_error", "skipped_values", b"skipped_values", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__value: _TypeAlias = _typing.Literal["value"]  # noqa: Y015
+    _WhichOneofArgType__value: _TypeAlias = _typing.Literal["_value", b"_value"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__value) -> _WhichOneofReturnType__value | None: ...
+
+Global___SearchStatistic: _TypeAlias = SearchStatistic  # noqa: Y015
+
+@_typing.final
+class SearchCut(_message.Message):
+    """Describes the series that a count omits. The returned groups are complete: a cut never changes their counts or statistics."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RETURNED_SERIES_FIELD_NUMBER: _builtins.int
+    TOTAL_SERIES_FIELD_NUMBER: _builtins.int
+    RANKING_IS_EXACT_FIELD_NUMBER: _builtins.int
+    OMITTED_MAX_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    returned_series: _builtins.int
+    """The number of series that are returned."""
+    total_series: _builtins.int
+    """The number of all series. Unset: there were too many to count."""
+    ranking_is_exact: _builtins.bool
+    """No omitted series ranks higher than a returned one."""
+    omitted_max: _builtins.float
+    """No omitted series has a larger value of `SearchCounting.top_by`, apart from that statistic's error. Unset: none has a value."""
+    message: _builtins.str
+    """The same facts as sentences for people. They are also among the `warnings`, unless the result is exactly the requested top."""
+    def __init__(
+        self,
+        *,
+        returned_series: _builtins.int = ...,
+        total_series: _builtins.int | None = ...,
+        ranking_is_exact: _builtins.bool = ...,
+        omitted_max: _builtins.float | None = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_omitted_max", b"_omitted_max", "_total_series", b"_total_series", "omitted_max", b"omitted_max", "total_series", b"total_series"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_omitted_max", b"_omitted_max", "_total_series", b"_total_series", "message", b"message", "omitted_max", b"omitted_max", "ranking_is_exact", b"ranking_is_exact", "returned_series", b"returned_series", "total_series", b"total_series"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__omitted_max: _TypeAlias = _typing.Literal["omitted_max"]  # noqa: Y015
+    _WhichOneofArgType__omitted_max: _TypeAlias = _typing.Literal["_omitted_max", b"_omitted_max"]  # noqa: Y015
+    _WhichOneofReturnType__total_series: _TypeAlias = _typing.Literal["total_series"]  # noqa: Y015
+    _WhichOneofArgType__total_series: _TypeAlias = _typing.Literal["_total_series", b"_total_series"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__omitted_max) -> _WhichOneofReturnType__omitted_max | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__total_series) -> _WhichOneofReturnType__total_series | None: ...
+
+Global___SearchCut: _TypeAlias = SearchCut  # noqa: Y015
 
 @_typing.final
 class SearchProgress(_message.Message):
@@ -451,6 +566,8 @@ class SearchProgress(_message.Message):
     NEGATED_HINTS_FIELD_NUMBER: _builtins.int
     TRANSACTION_HINTS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    CUT_FIELD_NUMBER: _builtins.int
+    SUPPORTS_STATISTICS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -471,6 +588,10 @@ class SearchProgress(_message.Message):
     """`SearchRequest.since` as milliseconds since 1970 UTC."""
     until_ms: _builtins.int
     """`SearchRequest.until` as milliseconds since 1970 UTC."""
+    supports_statistics: _builtins.bool
+    """True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
+    after it.
+    """
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
         """The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
@@ -495,6 +616,10 @@ class SearchProgress(_message.Message):
         names. Show them even if there are hits. Most appear only when the search of the stored records ends.
         """
 
+    @_builtins.property
+    def cut(self) -> Global___SearchCut:
+        """Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`."""
+
     def __init__(
         self,
         *,
@@ -512,10 +637,12 @@ class SearchProgress(_message.Message):
         negated_hints: _abc.Iterable[_builtins.str] | None = ...,
         transaction_hints: _abc.Iterable[_builtins.str] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        cut: Global___SearchCut | None = ...,
+        supports_statistics: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "cut", b"cut", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "cut", b"cut", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "supports_statistics", b"supports_statistics", "transaction_hints", b"transaction_hints", "until_ms", b"until_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015

@@ -199,6 +199,7 @@ class SearchSpanRequest(_message.Message):
     PROBE_HITS_ONLY_FIELD_NUMBER: _builtins.int
     PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
+    SERIES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -241,11 +242,15 @@ class SearchSpanRequest(_message.Message):
 
     @_builtins.property
     def count(self) -> _search_service_pb2.SearchCounting:
-        """As in `SearchRequest`."""
+        """As in `SearchRequest`. It is empty, but set, if another field selects a collector, so that older leaders return no hits."""
 
     @_builtins.property
     def probes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Queries such as `status=*`, for each of which the search wants to know whether any line in its time range matches."""
+
+    @_builtins.property
+    def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Count only these series. Each is the digests of its values, joined. Empty: all series. Version 0.3.0 ignores it."""
 
     def __init__(
         self,
@@ -271,10 +276,11 @@ class SearchSpanRequest(_message.Message):
         probe_hits_only: _builtins.bool = ...,
         probe_without_sample: _builtins.bool = ...,
         needs_few_hits: _builtins.bool = ...,
+        series: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -359,6 +365,26 @@ class SearchSpanResponse(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ExcludedCountsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     HITS_FIELD_NUMBER: _builtins.int
     HIT_TIMES_MS_FIELD_NUMBER: _builtins.int
     COUNTS_FIELD_NUMBER: _builtins.int
@@ -370,6 +396,9 @@ class SearchSpanResponse(_message.Message):
     SCAN_VERSION_FIELD_NUMBER: _builtins.int
     PROBES_FIELD_NUMBER: _builtins.int
     OVERLAPS_FIELD_NUMBER: _builtins.int
+    PARTIALS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
+    HAS_MATCHES_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -382,6 +411,8 @@ class SearchSpanResponse(_message.Message):
     """How the leader interprets lines and queries. Version 0.3.0 leaves it zero, and ignores `sort_by_nanos` and `probes`. Set only if
     records were scanned.
     """
+    has_matches: _builtins.bool
+    """The scan passed a record to its collector."""
     @_builtins.property
     def hits(self) -> _containers.RepeatedCompositeFieldContainer[_search_service_pb2.SearchHit]:
         """The hits in the scanned part, sorted."""
@@ -408,6 +439,14 @@ class SearchSpanResponse(_message.Message):
     def overlaps(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """By how much the sum of `counts` exceeds the number of hits, for the start of each time bucket, or for zero without buckets."""
 
+    @_builtins.property
+    def partials(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The encoded partial statistics for each of `counts`. Empty without `SearchCounting.statistics`."""
+
+    @_builtins.property
+    def excluded_counts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The sum of the counts that `SearchSpanRequest.series` excluded, with the same keys as `overlaps`, which includes these counts."""
+
     def __init__(
         self,
         *,
@@ -422,10 +461,13 @@ class SearchSpanResponse(_message.Message):
         scan_version: _builtins.int = ...,
         probes: Global___ProbeResults | None = ...,
         overlaps: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        partials: _abc.Iterable[_builtins.bytes] | None = ...,
+        excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
+        has_matches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -52,7 +52,7 @@ class NoHits:
 
     def take(self, response: pb.SearchSpanResponse) -> None:
         """Take the result of a scan."""
-        if response.hits or response.counts:
+        if response.hits or response.counts or response.has_matches:
             self._causes, self.hints = [], []
         elif response.scan_version or response.worker_us:  # Otherwise, the chunk was only divided.
             self._scans += 1

@@ -1,14 +1,25 @@
-"""Interprets the hits from leaders of version 0.3.0, which ignore the request to do so."""
+"""Handles the results from leaders of version 0.3.0, which ignore the newer fields of a request."""
 
 import asyncio
 from collections.abc import Sequence
 
 from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanResponse
 from millstream_server.logs.line.core_fields import interpret
 from millstream_server.logs.line.fields import Line
 
 # This work runs on the event loop, so it proceeds in steps of this size and skips larger hits.
 _STEP_BYTES = 16 * 1024
+
+
+def reject_old_scan(response: SearchSpanResponse) -> None:
+    """Raise ServiceError if a leader scanned records, but could only count them."""
+    if not response.scan_version and (response.worker_us or response.counts):
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            "its leader has version 0.3.0, which can only find and count lines; upgrade it",
+        )
 
 
 async def interpret_hits(hits: Sequence[pb.SearchHit]) -> None:

@@ -14,6 +14,7 @@ from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import FINE_ORDER_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.aggregation import Aggregation
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.diagnosis import Diagnosis
 from millstream_server.logs.queries.language.foreign_syntax import Hint
@@ -22,7 +23,7 @@ from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory, size_factor
 from millstream_server.logs.queries.merge import Chunk, Merge, Page
 from millstream_server.logs.queries.no_hits import NoHits
-from millstream_server.logs.queries.old_leaders import interpret_hits
+from millstream_server.logs.queries.old_leaders import interpret_hits, reject_old_scan
 from millstream_server.logs.queries.position import PartitionRange, Position
 from millstream_server.logs.queries.scope import Scope
 from millstream_server.logs.queries.totals import Totals
@@ -60,6 +61,7 @@ class Search:
         scope: Scope,
         position: Position,
         hints: Sequence[Hint],
+        aggregation: Aggregation | None = None,
     ) -> None:
         self._context = context
         self._now_ms = context.clock.monotonic_ms
@@ -72,6 +74,8 @@ class Search:
             position.sort_by_nanos = context.routing.image.metadata_version >= FINE_ORDER_VERSION
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = Totals(request.count.fields, context.memory_bytes)
+        self._aggregation = aggregation or self._totals
+        self._needs_new_leaders = aggregation is not None or bool(request.count.statistics)
         self._diagnosis = Diagnosis(parse_query(request.query), request.count)
         # The part of a search before its cursor may have had hits.
         self._no_hits = NoHits("" if request.cursor else request.query)
@@ -195,7 +199,7 @@ class Search:
         try:
             while self._hits_left and not merge.is_done:
                 for scan in [scan for scan in scans if scan.done()]:
-                    self._take_result(scans.pop(scan), scan)
+                    await self._take_result(scans.pop(scan), scan)
                 merge.take(page)
                 needs_hits = len(page.hits) < self._hits_left
                 while needs_hits and len(scans) < scans_max and (chunk := merge.next_chunk()):
@@ -248,16 +252,19 @@ class Search:
         )
         if partition.after is not None:
             request.after.timestamp_ms, request.after.nanos, request.after.offset = partition.after
+        self._aggregation.ask(request)
         self._diagnosis.ask(request)
         self._no_hits.ask(request)
         response = await self._leaders.search_chunk(partition, request)
+        if self._needs_new_leaders:
+            reject_old_scan(response)
         self._diagnosis.take(request, response)
         self._no_hits.take(response)
         if asked.interpret:
             await interpret_hits(response.hits)
         return response
 
-    def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
+    async def _take_result(self, chunk: Chunk, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
         partition = self._merge.range_of(chunk)
         try:
             response = scan.result()
@@ -267,7 +274,8 @@ class Search:
             return
         if response.error:
             partition.loss = _error_in(response)
-        self._totals.add(response)
+        for _ in self._aggregation.add(response):
+            await asyncio.sleep(0)
         self._merge.scanned(chunk, response)
 
     def _failures(self) -> list[search_pb.SearchFailure]:

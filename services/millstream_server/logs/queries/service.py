@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.logs.queries.aggregation import Aggregation
 from millstream_server.logs.queries.context import SearchContext
 from millstream_server.logs.queries.leaders import Leaders
 from millstream_server.logs.queries.memory import MergeMemory
@@ -35,9 +36,10 @@ class Searches:
         self._running = 0
 
     async def search(
-        self, request: pb.SearchRequest, caller: Caller
+        self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
     ) -> AsyncGenerator[pb.SearchResponse, None]:
-        """Yield the responses of a search. Raises ServiceError."""
+        """Yield the responses of a search. With an aggregation, the request must have an empty
+        ``count``, and the responses only report progress. Raises ServiceError."""
         context = self._context
         if self._running >= context.searches_max:
             raise ServiceError(
@@ -53,7 +55,9 @@ class Searches:
             await self._select_topics(request, scope, position, caller)
             hints += scope.hints(self._routing.image, principal_text(caller.principal))
             leaders = Leaders(context, caller)
-            search = Search(context, leaders, self._memory, request, scope, position, hints)
+            search = Search(
+                context, leaders, self._memory, request, scope, position, hints, aggregation
+            )
             async with contextlib.aclosing(search.responses()) as responses:
                 async for response in responses:
                     yield response

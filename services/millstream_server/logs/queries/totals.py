@@ -5,7 +5,10 @@ from collections.abc import Iterator, Sequence
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_protocol.v1.partition_search_service_pb2 import SearchSpanResponse
+from millstream_protocol.v1.partition_search_service_pb2 import (
+    SearchSpanRequest,
+    SearchSpanResponse,
+)
 from millstream_server.logs.line.fields import Field
 from millstream_server.logs.queries.language.groups import condition_for
 from millstream_server.logs.queries.language.values import digest
@@ -24,7 +27,10 @@ class Totals:
         self._bucket_totals: Counter[int] = Counter()
         self._memory_bytes = memory_bytes
 
-    def add(self, response: SearchSpanResponse) -> None:
+    def ask(self, request: SearchSpanRequest) -> None:
+        """Leave the request as it is, because its ``count`` selects the collector."""
+
+    def add(self, response: SearchSpanResponse) -> Iterator[None]:
         """Add the counts of a chunk. Raises ServiceError if there are too many groups."""
         for count in response.counts:
             bucket_ms = count.bucket_start_ms if count.HasField("bucket_start_ms") else None
@@ -32,6 +38,8 @@ class Totals:
             values = tuple([column.add(spelling, count.count) for column, spelling in spellings])
             self._counts[bucket_ms, values] += count.count
             self._bucket_totals[bucket_ms or 0] += count.count
+        if response.counts:
+            yield
         self._bucket_totals.subtract(response.overlaps)
         groups = max([len(self._counts), *(len(column.spellings) for column in self._columns)])
         size_bytes = sum(column.size_bytes for column in self._columns)

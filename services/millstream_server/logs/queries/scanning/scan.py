@@ -15,6 +15,7 @@ from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import digits_of, nanos_of
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
+from millstream_server.logs.queries.scanning.collectors import collector_for
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
@@ -78,15 +79,16 @@ class _Scan:
         self._is_late = is_late
         self._query, self._prefilter = compiled(request.query)
         self._backwards = request.newest_first
-        self._results = Counts(request) if request.HasField("count") else Hits(request, self._query)
+        self._results = collector_for(request, self._query)
         self._response = pb.SearchSpanResponse(scan_version=SCAN_VERSION)
+        self._has_matches = False
         self._times_ms = unreturned_times(request)
         self._probes = Probes(request, searched_times(request))
 
     def run(self) -> pb.SearchSpanResponse:
         request, response, source = self._request, self._response, self._source
         response.searched_bytes = source.size_bytes(range(source.block_count))
-        count = request.count if request.HasField("count") else None
+        count = request.count if isinstance(self._results, Counts) else None
         selection = Selection(self._offsets, self._times_ms, request.query, self._backwards, count)
         blocks, bulk = source.blocks(selection), None
         if isinstance(self._results, Counts) and (self._query or self._results.needs_lines):
@@ -113,6 +115,7 @@ class _Scan:
             bulk.finish()
         rest_bytes = sum(chunk.size_bytes for chunk in response.remaining)
         response.searched_bytes -= min(rest_bytes, response.searched_bytes)
+        response.has_matches = self._has_matches
         self._results.write(response)
         if self._backwards and self._request.sort_by_nanos:
             self._tighten_bounds()
@@ -178,6 +181,7 @@ class _Scan:
                 )
             if query is None or (line is not None and query.matches(line)):
                 results.add(sort_ms, time_ms, offset, epoch, fields, line)
+                self._has_matches = True
                 if probes.pending and line is not None:
                     probes.try_on(line)
             if results.is_full or (examined >= examined_min and self._is_late()):

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKRAQoJU2VhcmNoSGl0Eg0KBXRvcGljGAEgASgJEi8KBnJlY29yZBgCIAEoCzIfLm1pbGxzdHJlYW0udjEuU3Vic2NyaWJlZFJlY29yZBIPCgdtYXRjaGVzGAMgAygJEiQKBGxpbmUYBCABKAsyFi5taWxsc3RyZWFtLnYxLkxvZ0xpbmUSDQoFbmFub3MYBSABKA0iyQMKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBARIbCg5zdGFuZGFyZF9sZXZlbBgOIAEoCUgLiAEBQgcKBV90aW1lQggKBl9sZXZlbEIKCghfbWVzc2FnZUIJCgdfbG9nZ2VyQgoKCF9zZXJ2aWNlQgcKBV9ob3N0QgYKBF9waWRCCwoJX3RyYWNlX2lkQgoKCF9zcGFuX2lkQgwKCl9leGNlcHRpb25CDQoLX3JlcXVlc3RfaWRCEQoPX3N0YW5kYXJkX2xldmVsIocBCgtTZWFyY2hDb3VudBIOCgZ2YWx1ZXMYASADKAkSHAoPYnVja2V0X3N0YXJ0X21zGAIgASgDSACIAQESDQoFY291bnQYAyABKAQSEQoJY29uZGl0aW9uGAQgASgJEhQKDGJ1Y2tldF90b3RhbBgFIAEoBEISChBfYnVja2V0X3N0YXJ0X21zIpEDCg5TZWFyY2hQcm9ncmVzcxIYChBwYXJ0aXRpb25zX3RvdGFsGAEgASgNEhcKD3BhcnRpdGlvbnNfZG9uZRgCIAEoDRIWCg5ieXRlc19zZWFyY2hlZBgDIAEoBBIXCg9ieXRlc19yZW1haW5pbmcYBCABKAQSFwoKcmVhY2hlZF9tcxgFIAEoA0gAiAEBEi4KCGZhaWx1cmVzGAYgAygLMhwubWlsbHN0cmVhbS52MS5TZWFyY2hGYWlsdXJlEhEKCWZvbGxvd2luZxgHIAEoCBIVCg1saW1pdF9yZWFjaGVkGAggASgIEhUKCHNpbmNlX21zGAkgASgDSAGIAQESFQoIdW50aWxfbXMYCiABKANIAogBARINCgVoaW50cxgLIAMoCRIVCg1uZWdhdGVkX2hpbnRzGAwgAygJEhkKEXRyYW5zYWN0aW9uX2hpbnRzGA0gAygJEhAKCHdhcm5pbmdzGA4gAygJQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQijAEKDlNlYXJjaENvdW50aW5nEg4KBmZpZWxkcxgBIAMoCRITCgtpbnRlcnZhbF9tcxgCIAEoBBIRCglvcmlnaW5fbXMYAyABKAMSEgoKc3RhdGlzdGljcxgEIAMoCRILCgN0b3AYBSABKA0SDgoGdG9wX2J5GAYgASgJEhEKCWFsbG93X2N1dBgHIAEoCCKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKRAQoJU2VhcmNoSGl0Eg0KBXRvcGljGAEgASgJEi8KBnJlY29yZBgCIAEoCzIfLm1pbGxzdHJlYW0udjEuU3Vic2NyaWJlZFJlY29yZBIPCgdtYXRjaGVzGAMgAygJEiQKBGxpbmUYBCABKAsyFi5taWxsc3RyZWFtLnYxLkxvZ0xpbmUSDQoFbmFub3MYBSABKA0iyQMKB0xvZ0xpbmUSEgoKc3RydWN0dXJlZBgBIAEoCBIRCgR0aW1lGAIgASgJSACIAQESEgoFbGV2ZWwYAyABKAlIAYgBARIUCgdtZXNzYWdlGAQgASgJSAKIAQESEwoGbG9nZ2VyGAUgASgJSAOIAQESFAoHc2VydmljZRgGIAEoCUgEiAEBEhEKBGhvc3QYByABKAlIBYgBARIQCgNwaWQYCCABKANIBogBARIVCgh0cmFjZV9pZBgJIAEoCUgHiAEBEhQKB3NwYW5faWQYCiABKAlICIgBARIWCglleGNlcHRpb24YCyABKAlICYgBARISCgpvdGhlcl9qc29uGAwgASgJEhcKCnJlcXVlc3RfaWQYDSABKAlICogBARIbCg5zdGFuZGFyZF9sZXZlbBgOIAEoCUgLiAEBQgcKBV90aW1lQggKBl9sZXZlbEIKCghfbWVzc2FnZUIJCgdfbG9nZ2VyQgoKCF9zZXJ2aWNlQgcKBV9ob3N0QgYKBF9waWRCCwoJX3RyYWNlX2lkQgoKCF9zcGFuX2lkQgwKCl9leGNlcHRpb25CDQoLX3JlcXVlc3RfaWRCEQoPX3N0YW5kYXJkX2xldmVsIrsBCgtTZWFyY2hDb3VudBIOCgZ2YWx1ZXMYASADKAkSHAoPYnVja2V0X3N0YXJ0X21zGAIgASgDSACIAQESDQoFY291bnQYAyABKAQSEQoJY29uZGl0aW9uGAQgASgJEhQKDGJ1Y2tldF90b3RhbBgFIAEoBBIyCgpzdGF0aXN0aWNzGAYgAygLMh4ubWlsbHN0cmVhbS52MS5TZWFyY2hTdGF0aXN0aWNCEgoQX2J1Y2tldF9zdGFydF9tcyJ2Cg9TZWFyY2hTdGF0aXN0aWMSEgoFdmFsdWUYASABKAFIAIgBARIVCg1sYXJnZV9pbnRlZ2VyGAIgASgJEhYKDnJlbGF0aXZlX2Vycm9yGAMgASgBEhYKDnNraXBwZWRfdmFsdWVzGAQgASgEQggKBl92YWx1ZSKlAQoJU2VhcmNoQ3V0EhcKD3JldHVybmVkX3NlcmllcxgBIAEoBBIZCgx0b3RhbF9zZXJpZXMYAiABKARIAIgBARIYChByYW5raW5nX2lzX2V4YWN0GAMgASgIEhgKC29taXR0ZWRfbWF4GAQgASgBSAGIAQESDwoHbWVzc2FnZRgFIAEoCUIPCg1fdG90YWxfc2VyaWVzQg4KDF9vbWl0dGVkX21heCLVAwoOU2VhcmNoUHJvZ3Jlc3MSGAoQcGFydGl0aW9uc190b3RhbBgBIAEoDRIXCg9wYXJ0aXRpb25zX2RvbmUYAiABKA0SFgoOYnl0ZXNfc2VhcmNoZWQYAyABKAQSFwoPYnl0ZXNfcmVtYWluaW5nGAQgASgEEhcKCnJlYWNoZWRfbXMYBSABKANIAIgBARIuCghmYWlsdXJlcxgGIAMoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoRmFpbHVyZRIRCglmb2xsb3dpbmcYByABKAgSFQoNbGltaXRfcmVhY2hlZBgIIAEoCBIVCghzaW5jZV9tcxgJIAEoA0gBiAEBEhUKCHVudGlsX21zGAogASgDSAKIAQESDQoFaGludHMYCyADKAkSFQoNbmVnYXRlZF9oaW50cxgMIAMoCRIZChF0cmFuc2FjdGlvbl9oaW50cxgNIAMoCRIQCgh3YXJuaW5ncxgOIAMoCRIlCgNjdXQYDyABKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEN1dBIbChNzdXBwb3J0c19zdGF0aXN0aWNzGBAgASgIQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
  * A search.
@@ -164,7 +164,8 @@ export const SearchOffsetsSchema: GenMessage<SearchOffsets> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 1);
 
 /**
- * How hits are grouped for counting. Without fields and without an interval, there is one group.
+ * How hits are grouped for counting. Without fields and without an interval, there is one group. A *series* is a combination of the
+ * fields' values, and has a group in each time bucket. If you set `statistics` or `top`, check `SearchProgress.supports_statistics`.
  *
  * @generated from message millstream.v1.SearchCounting
  */
@@ -189,6 +190,36 @@ export type SearchCounting = Message<"millstream.v1.SearchCounting"> & {
    * @generated from field: int64 origin_ms = 3;
    */
   originMs: bigint;
+
+  /**
+   * Up to 16 statistics for each group: `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)`, `distinct(FIELD)`, `median(FIELD)`, or
+   * a percentile such as `p95(FIELD)` or `p99.9(FIELD)`.
+   *
+   * @generated from field: repeated string statistics = 4;
+   */
+  statistics: string[];
+
+  /**
+   * Return only this many series, at most 10,000: those that rank highest over the whole time range. Zero: all series.
+   *
+   * @generated from field: uint32 top = 5;
+   */
+  top: number;
+
+  /**
+   * The entry of `statistics` by which series are ranked and groups are sorted, largest first. Empty or `count`: the number of hits.
+   *
+   * @generated from field: string top_by = 6;
+   */
+  topBy: string;
+
+  /**
+   * If the groups do not fit into the broker's memory, return the top series instead of failing with REQUEST_TOO_LARGE. `top` implies
+   * this. See `SearchProgress.cut`.
+   *
+   * @generated from field: bool allow_cut = 7;
+   */
+  allowCut: boolean;
 };
 
 /**
@@ -212,7 +243,7 @@ export type SearchResponse = Message<"millstream.v1.SearchResponse"> & {
   hits: SearchHit[];
 
   /**
-   * Final counts, sent after the scan. They are sorted by time bucket, and then by descending count. Empty groups are omitted.
+   * Final counts, sent after the scan. They are sorted by time bucket, and then by `SearchCounting.top_by`. Empty groups are omitted.
    *
    * @generated from field: repeated millstream.v1.SearchCount counts = 2;
    */
@@ -448,6 +479,13 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
    * @generated from field: uint64 bucket_total = 5;
    */
   bucketTotal: bigint;
+
+  /**
+   * The result for each of `SearchCounting.statistics`.
+   *
+   * @generated from field: repeated millstream.v1.SearchStatistic statistics = 6;
+   */
+  statistics: SearchStatistic[];
 };
 
 /**
@@ -456,6 +494,99 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
  */
 export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 6);
+
+/**
+ * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
+ * is a value. A percentile is the smallest value that at least this share of the values do not exceed.
+ *
+ * @generated from message millstream.v1.SearchStatistic
+ */
+export type SearchStatistic = Message<"millstream.v1.SearchStatistic"> & {
+  /**
+   * The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` is always set.
+   *
+   * @generated from field: optional double value = 1;
+   */
+  value?: number;
+
+  /**
+   * The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded.
+   *
+   * @generated from field: string large_integer = 2;
+   */
+  largeInteger: string;
+
+  /**
+   * Zero if the result is exact. Otherwise, it differs from the true one by at most this share: always for a percentile, and in 99%
+   * of all cases for `distinct`.
+   *
+   * @generated from field: double relative_error = 3;
+   */
+  relativeError: number;
+
+  /**
+   * The number of values that were skipped because they are not numbers. `SearchProgress.warnings` reports them too.
+   *
+   * @generated from field: uint64 skipped_values = 4;
+   */
+  skippedValues: bigint;
+};
+
+/**
+ * Describes the message millstream.v1.SearchStatistic.
+ * Use `create(SearchStatisticSchema)` to create a new message.
+ */
+export const SearchStatisticSchema: GenMessage<SearchStatistic> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 7);
+
+/**
+ * Describes the series that a count omits. The returned groups are complete: a cut never changes their counts or statistics.
+ *
+ * @generated from message millstream.v1.SearchCut
+ */
+export type SearchCut = Message<"millstream.v1.SearchCut"> & {
+  /**
+   * The number of series that are returned.
+   *
+   * @generated from field: uint64 returned_series = 1;
+   */
+  returnedSeries: bigint;
+
+  /**
+   * The number of all series. Unset: there were too many to count.
+   *
+   * @generated from field: optional uint64 total_series = 2;
+   */
+  totalSeries?: bigint;
+
+  /**
+   * No omitted series ranks higher than a returned one.
+   *
+   * @generated from field: bool ranking_is_exact = 3;
+   */
+  rankingIsExact: boolean;
+
+  /**
+   * No omitted series has a larger value of `SearchCounting.top_by`, apart from that statistic's error. Unset: none has a value.
+   *
+   * @generated from field: optional double omitted_max = 4;
+   */
+  omittedMax?: number;
+
+  /**
+   * The same facts as sentences for people. They are also among the `warnings`, unless the result is exactly the requested top.
+   *
+   * @generated from field: string message = 5;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message millstream.v1.SearchCut.
+ * Use `create(SearchCutSchema)` to create a new message.
+ */
+export const SearchCutSchema: GenMessage<SearchCut> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 8);
 
 /**
  * How far a search has come.
@@ -563,6 +694,21 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
    * @generated from field: repeated string warnings = 14;
    */
   warnings: string[];
+
+  /**
+   * Set in the last response of a count that omits series. This requires `SearchCounting.top` or `allow_cut`.
+   *
+   * @generated from field: millstream.v1.SearchCut cut = 15;
+   */
+  cut?: SearchCut;
+
+  /**
+   * True in every response of a count, except from brokers of version 0.3.0. They ignore `SearchCounting.statistics` and the fields
+   * after it.
+   *
+   * @generated from field: bool supports_statistics = 16;
+   */
+  supportsStatistics: boolean;
 };
 
 /**
@@ -570,7 +716,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
  * Use `create(SearchProgressSchema)` to create a new message.
  */
 export const SearchProgressSchema: GenMessage<SearchProgress> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 7);
+  messageDesc(file_millstream_v1_search_service, 9);
 
 /**
  * A partition whose hits may be missing.
@@ -619,7 +765,7 @@ export type SearchFailure = Message<"millstream.v1.SearchFailure"> & {
  * Use `create(SearchFailureSchema)` to create a new message.
  */
 export const SearchFailureSchema: GenMessage<SearchFailure> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 8);
+  messageDesc(file_millstream_v1_search_service, 10);
 
 /**
  * Finds and counts records. Every broker serves it for all topics.

@@ -1,0 +1,32 @@
+"""Chooses what a scan does with the records that match. No I/O."""
+
+from typing import Protocol
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.queries.language.terms import Term
+from millstream_server.logs.queries.scanning.counts import Counts
+from millstream_server.logs.queries.scanning.hits import Hits
+from millstream_server.storage.batches.kafka_records import Fields
+
+
+class Collector(Protocol):
+    """Builds the bounded result of one scan."""
+
+    #: True if ``add`` needs the parsed line even when there is no query.
+    needs_lines: bool
+    #: True if the scan should stop, and leave the rest of its chunk to other scans.
+    is_full: bool
+
+    def add(
+        self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
+    ) -> None:
+        """Take a record that matches. Time ranges and buckets apply to ``sort_ms``."""
+
+    def write(self, response: pb.SearchSpanResponse) -> None:
+        """Put the result into a response."""
+
+
+def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
+    """Return the collector that a request selects."""
+    return Counts(request) if request.HasField("count") else Hits(request, query)
