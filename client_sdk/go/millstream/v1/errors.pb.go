@@ -190,6 +190,10 @@ const (
 	// The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
 	// has aborted too.
 	ErrorReason_ERROR_REASON_TRANSACTION_ABORTED ErrorReason = 73
+	// The alert rule, destination or saved search does not exist, or the caller may not see it; definite.
+	ErrorReason_ERROR_REASON_UNKNOWN_RESOURCE ErrorReason = 74
+	// An alert rule, destination or saved search with this name already exists; definite.
+	ErrorReason_ERROR_REASON_RESOURCE_ALREADY_EXISTS ErrorReason = 75
 )
 
 // Enum value maps for ErrorReason.
@@ -269,6 +273,8 @@ var (
 		71: "ERROR_REASON_INVALID_PRODUCER_ID_MAPPING",
 		72: "ERROR_REASON_UNSTABLE_OFFSET_COMMIT",
 		73: "ERROR_REASON_TRANSACTION_ABORTED",
+		74: "ERROR_REASON_UNKNOWN_RESOURCE",
+		75: "ERROR_REASON_RESOURCE_ALREADY_EXISTS",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":                      0,
@@ -345,6 +351,8 @@ var (
 		"ERROR_REASON_INVALID_PRODUCER_ID_MAPPING":      71,
 		"ERROR_REASON_UNSTABLE_OFFSET_COMMIT":           72,
 		"ERROR_REASON_TRANSACTION_ABORTED":              73,
+		"ERROR_REASON_UNKNOWN_RESOURCE":                 74,
+		"ERROR_REASON_RESOURCE_ALREADY_EXISTS":          75,
 	}
 )
 
@@ -441,7 +449,7 @@ var File_millstream_v1_errors_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\x8c\x15\n" +
+	"\x1amillstream/v1/errors.proto\x12\rmillstream.v1*\xd9\x15\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ERROR_REASON_INTERNAL\x10\x01\x12 \n" +
@@ -517,7 +525,9 @@ const file_millstream_v1_errors_proto_rawDesc = "" +
 	"%ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID\x10F\x12,\n" +
 	"(ERROR_REASON_INVALID_PRODUCER_ID_MAPPING\x10G\x12'\n" +
 	"#ERROR_REASON_UNSTABLE_OFFSET_COMMIT\x10H\x12$\n" +
-	" ERROR_REASON_TRANSACTION_ABORTED\x10I*{\n" +
+	" ERROR_REASON_TRANSACTION_ABORTED\x10I\x12!\n" +
+	"\x1dERROR_REASON_UNKNOWN_RESOURCE\x10J\x12(\n" +
+	"$ERROR_REASON_RESOURCE_ALREADY_EXISTS\x10K*{\n" +
 	"\vRetryAdvice\x12\x1c\n" +
 	"\x18RETRY_ADVICE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12RETRY_ADVICE_NEVER\x10\x01\x12\x16\n" +

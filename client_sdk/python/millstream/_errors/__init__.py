@@ -13,7 +13,7 @@ a abortable (abort the transaction, and then continue)::
     |    UnknownSessionError, VersionConflictError[r], UnknownNodeError, NodeInUseError,
     |    ElectionNotNeededError, EligibleLeadersNotAvailableError[r],
     |    NoReassignmentInProgressError, InvalidReplicaAssignmentError, QuerySyntaxError,
-    |    UnknownCredentialError
+    |    UnknownCredentialError, UnknownResourceError, ResourceAlreadyExistsError
     +- PlacementError
     |    UnknownTopicError[mr], UnknownPartitionError[mr], NotLeaderError[mr],
     |    LeaderNotAvailableError[mr], FencedLeaderEpochError[mr], UnknownLeaderEpochError[mr],
@@ -90,10 +90,12 @@ from millstream._errors.request import (
     RecordTooLargeError,
     RequestError,
     RequestTooLargeError,
+    ResourceAlreadyExistsError,
     TopicAlreadyExistsError,
     UnauthenticatedError,
     UnknownCredentialError,
     UnknownNodeError,
+    UnknownResourceError,
     UnknownSessionError,
     UnsupportedCodecError,
     UnsupportedError,
@@ -129,13 +131,14 @@ __all__ = [
     "OffsetOutOfRangeError", "OutOfOrderSequenceError", "PermissionDeniedError", "PlacementError",
     "ProducerFencedError", "ProducerStateError", "PurgedError", "QuerySyntaxError",
     "QuorumUnavailableError", "RecordTooLargeError", "RequestError", "RequestTooLargeError",
-    "ServerError", "StaleMemberEpochError", "StaleNodeEpochError", "StorageError", "ThrottledError",
-    "TimedOutError", "TopicAlreadyExistsError", "TransactionAbortedError", "TransactionError",
-    "UnauthenticatedError", "UnavailableError", "UnknownCredentialError", "UnknownGroupError",
-    "UnknownLeaderEpochError", "UnknownMemberError", "UnknownNodeError", "UnknownPartitionError",
-    "UnknownProducerError", "UnknownSessionError", "UnknownTopicError",
-    "UnknownTransactionalIdError", "UnreleasedInstanceError", "UnstableOffsetCommitError",
-    "UnsupportedAssignorError", "UnsupportedCodecError", "UnsupportedError", "VersionConflictError",
+    "ResourceAlreadyExistsError", "ServerError", "StaleMemberEpochError", "StaleNodeEpochError",
+    "StorageError", "ThrottledError", "TimedOutError", "TopicAlreadyExistsError",
+    "TransactionAbortedError", "TransactionError", "UnauthenticatedError", "UnavailableError",
+    "UnknownCredentialError", "UnknownGroupError", "UnknownLeaderEpochError", "UnknownMemberError",
+    "UnknownNodeError", "UnknownPartitionError", "UnknownProducerError", "UnknownResourceError",
+    "UnknownSessionError", "UnknownTopicError", "UnknownTransactionalIdError",
+    "UnreleasedInstanceError", "UnstableOffsetCommitError", "UnsupportedAssignorError",
+    "UnsupportedCodecError", "UnsupportedError", "VersionConflictError",
 ]  # fmt: skip
 
 

@@ -160,6 +160,18 @@ class UnknownCredentialError(RequestError):
     code = "UNKNOWN_CREDENTIAL"
 
 
+class UnknownResourceError(RequestError):
+    """The alert rule, destination or saved search does not exist, or you may not see it."""
+
+    code = "UNKNOWN_RESOURCE"
+
+
+class ResourceAlreadyExistsError(RequestError):
+    """An alert rule, destination or saved search with this name already exists."""
+
+    code = "RESOURCE_ALREADY_EXISTS"
+
+
 class UnknownNodeError(RequestError):
     """No node is registered under this id."""
 

@@ -178,6 +178,10 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
     has aborted too.
     """
+    ERROR_REASON_UNKNOWN_RESOURCE: _ErrorReason.ValueType  # 74
+    """The alert rule, destination or saved search does not exist, or the caller may not see it; definite."""
+    ERROR_REASON_RESOURCE_ALREADY_EXISTS: _ErrorReason.ValueType  # 75
+    """An alert rule, destination or saved search with this name already exists; definite."""
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     """All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
@@ -350,6 +354,10 @@ ERROR_REASON_TRANSACTION_ABORTED: ErrorReason.ValueType  # 73
 """The coordinator has aborted the transaction, after its timeout or for an operator; definite. The producer can continue after it
 has aborted too.
 """
+ERROR_REASON_UNKNOWN_RESOURCE: ErrorReason.ValueType  # 74
+"""The alert rule, destination or saved search does not exist, or the caller may not see it; definite."""
+ERROR_REASON_RESOURCE_ALREADY_EXISTS: ErrorReason.ValueType  # 75
+"""An alert rule, destination or saved search with this name already exists; definite."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
 class _RetryAdvice:

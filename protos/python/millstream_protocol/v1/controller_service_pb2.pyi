@@ -440,6 +440,7 @@ class ExecuteRequest(_message.Message):
     ALTER_SECURITY_FIELD_NUMBER: _builtins.int
     OPEN_OWNED_SESSION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
+    ALTER_CATALOG_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -528,6 +529,10 @@ class ExecuteRequest(_message.Message):
     def confirm_retention(self) -> _metadata_service_pb2.ConfirmRetentionRequest:
         """See `millstream.v1.MetadataService`. The response has only a version."""
 
+    @_builtins.property
+    def alter_catalog(self) -> Global___AlterCatalog:
+        """Changes alert rules, destinations and saved searches. The response has only a version."""
+
     def __init__(
         self,
         *,
@@ -553,12 +558,13 @@ class ExecuteRequest(_message.Message):
         alter_security: Global___AlterSecurity | None = ...,
         open_owned_session: Global___OpenOwnedSession | None = ...,
         confirm_retention: _metadata_service_pb2.ConfirmRetentionRequest | None = ...,
+        alter_catalog: Global___AlterCatalog | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_catalog", b"alter_catalog", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "alter_security", b"alter_security", "auto_create_topic", b"auto_create_topic", "confirm_retention", b"confirm_retention", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "ensure_transactions_topic", b"ensure_transactions_topic", "kind", b"kind", "open_owned_session", b"open_owned_session", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "ensure_transactions_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions", "alter_security", "open_owned_session", "confirm_retention", "alter_catalog"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1270,3 +1276,33 @@ class OpenOwnedSession(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OpenOwnedSession: _TypeAlias = OpenOwnedSession  # noqa: Y015
+
+@_typing.final
+class AlterCatalog(_message.Message):
+    """A change of the catalog that a broker has validated and authorized. The first rule also creates the internal topics of alerts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    CHANGE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def request_id(self) -> _metadata_service_pb2.RequestId:
+        """Makes a retry take effect only once."""
+
+    @_builtins.property
+    def change(self) -> _metadata_command_pb2.ChangeCatalog:
+        """The change."""
+
+    def __init__(
+        self,
+        *,
+        request_id: _metadata_service_pb2.RequestId | None = ...,
+        change: _metadata_command_pb2.ChangeCatalog | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "request_id", b"request_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlterCatalog: _TypeAlias = AlterCatalog  # noqa: Y015

@@ -11,7 +11,9 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from millstream.v1 import alert_service_pb2 as _alert_service_pb2
 from millstream.v1 import metadata_service_pb2 as _metadata_service_pb2
+from millstream.v1 import saved_search_service_pb2 as _saved_search_service_pb2
 from millstream.v1 import security_service_pb2 as _security_service_pb2
 import builtins as _builtins
 import sys
@@ -137,6 +139,7 @@ class MetadataCommand(_message.Message):
     SET_NODE_LISTENERS_FIELD_NUMBER: _builtins.int
     REPORT_RETENTION_FIELD_NUMBER: _builtins.int
     CONFIRM_RETENTION_FIELD_NUMBER: _builtins.int
+    CHANGE_CATALOG_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See `ControllerElected`."""
@@ -245,6 +248,10 @@ class MetadataCommand(_message.Message):
     def confirm_retention(self) -> Global___ConfirmRetention:
         """See `ConfirmRetention`."""
 
+    @_builtins.property
+    def change_catalog(self) -> Global___ChangeCatalog:
+        """See `ChangeCatalog`."""
+
     def __init__(
         self,
         *,
@@ -275,12 +282,13 @@ class MetadataCommand(_message.Message):
         set_node_listeners: Global___SetNodeListeners | None = ...,
         report_retention: Global___RetentionReport | None = ...,
         confirm_retention: Global___ConfirmRetention | None = ...,
+        change_catalog: Global___ChangeCatalog | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_catalog", b"change_catalog", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_security", b"change_security", "change_topic_configs", b"change_topic_configs", "confirm_retention", b"confirm_retention", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "report_retention", b"report_retention", "set_node_listeners", b"set_node_listeners", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version", "change_security", "set_node_listeners", "report_retention", "confirm_retention", "change_catalog"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -1375,6 +1383,7 @@ class ImageSnapshot(_message.Message):
     SECURITY_FIELD_NUMBER: _builtins.int
     REMEMBERED_RETENTION_FIELD_NUMBER: _builtins.int
     RETENTION_REPORTS_FIELD_NUMBER: _builtins.int
+    CATALOG_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Number of commands applied."""
     cluster_id: _builtins.str
@@ -1421,6 +1430,10 @@ class ImageSnapshot(_message.Message):
     def retention_reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___RetentionReport]:
         """The last report of each node, by id."""
 
+    @_builtins.property
+    def catalog(self) -> Global___ChangeCatalog:
+        """The catalog, as the change that adds all of it. Unset if it was never changed."""
+
     def __init__(
         self,
         *,
@@ -1440,10 +1453,11 @@ class ImageSnapshot(_message.Message):
         security: Global___ChangeSecurity | None = ...,
         remembered_retention: _abc.Iterable[Global___RetentionSetting] | None = ...,
         retention_reports: _abc.Iterable[Global___RetentionReport] | None = ...,
+        catalog: Global___ChangeCatalog | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["security", b"security"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["catalog", b"catalog", "security", b"security"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["catalog", b"catalog", "cluster_id", b"cluster_id", "controller_epoch", b"controller_epoch", "controller_id", b"controller_id", "metadata_version", b"metadata_version", "next_node_epoch", b"next_node_epoch", "next_producer_id", b"next_producer_id", "next_session_id", b"next_session_id", "nodes", b"nodes", "reassignment_bytes_per_s", b"reassignment_bytes_per_s", "remembered_retention", b"remembered_retention", "retention_reports", b"retention_reports", "security", b"security", "sessions", b"sessions", "shards", b"shards", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2106,3 +2120,147 @@ class ConfirmRetention(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConfirmRetention: _TypeAlias = ConfirmRetention  # noqa: Y015
+
+@_typing.final
+class ChangeCatalog(_message.Message):
+    """Changes the catalog: the alert rules, their destinations and the saved searches. Requires metadata version 7."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REVISION_FIELD_NUMBER: _builtins.int
+    RULES_FIELD_NUMBER: _builtins.int
+    REMOVED_RULES_FIELD_NUMBER: _builtins.int
+    DESTINATIONS_FIELD_NUMBER: _builtins.int
+    REMOVED_DESTINATIONS_FIELD_NUMBER: _builtins.int
+    SEARCHES_FIELD_NUMBER: _builtins.int
+    REMOVED_SEARCHES_FIELD_NUMBER: _builtins.int
+    revision: _builtins.int
+    """The revision of the catalog after the change. The command is rejected unless the catalog has the revision before it, because
+    permissions and references were checked against that revision.
+    """
+    @_builtins.property
+    def rules(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlertRuleRecord]:
+        """Rules to add or replace."""
+
+    @_builtins.property
+    def removed_rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the rules to remove."""
+
+    @_builtins.property
+    def destinations(self) -> _containers.RepeatedCompositeFieldContainer[_alert_service_pb2.AlertDestination]:
+        """Destinations to add or replace, with their URLs."""
+
+    @_builtins.property
+    def removed_destinations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the destinations to remove."""
+
+    @_builtins.property
+    def searches(self) -> _containers.RepeatedCompositeFieldContainer[_saved_search_service_pb2.SavedSearch]:
+        """Searches to add or replace."""
+
+    @_builtins.property
+    def removed_searches(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the searches to remove."""
+
+    def __init__(
+        self,
+        *,
+        revision: _builtins.int = ...,
+        rules: _abc.Iterable[Global___AlertRuleRecord] | None = ...,
+        removed_rules: _abc.Iterable[_builtins.str] | None = ...,
+        destinations: _abc.Iterable[_alert_service_pb2.AlertDestination] | None = ...,
+        removed_destinations: _abc.Iterable[_builtins.str] | None = ...,
+        searches: _abc.Iterable[_saved_search_service_pb2.SavedSearch] | None = ...,
+        removed_searches: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["destinations", b"destinations", "removed_destinations", b"removed_destinations", "removed_rules", b"removed_rules", "removed_searches", b"removed_searches", "revision", b"revision", "rules", b"rules", "searches", b"searches"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeCatalog: _TypeAlias = ChangeCatalog  # noqa: Y015
+
+@_typing.final
+class AlertRuleRecord(_message.Message):
+    """A stored alert rule."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RULE_FIELD_NUMBER: _builtins.int
+    RULE_ID_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    CREATED_MS_FIELD_NUMBER: _builtins.int
+    UPDATED_MS_FIELD_NUMBER: _builtins.int
+    MUTED_UNTIL_MS_FIELD_NUMBER: _builtins.int
+    MUTE_REASON_FIELD_NUMBER: _builtins.int
+    rule_id: _builtins.str
+    """A random id, which distinguishes the rule from a deleted rule with the same name."""
+    source: _builtins.str
+    """As in `millstream.v1.Alert`."""
+    created_ms: _builtins.int
+    """As in `millstream.v1.Alert`."""
+    updated_ms: _builtins.int
+    """As in `millstream.v1.Alert`."""
+    muted_until_ms: _builtins.int
+    """When the last mute expires or expired, milliseconds since 1970 UTC. Zero: the rule is not muted."""
+    mute_reason: _builtins.str
+    """As in `millstream.v1.Alert`."""
+    @_builtins.property
+    def rule(self) -> _alert_service_pb2.AlertRule:
+        """The definition, with its defaults filled in."""
+
+    @_builtins.property
+    def owner(self) -> Global___AlertOwner:
+        """The user with whose permissions the rule searches."""
+
+    def __init__(
+        self,
+        *,
+        rule: _alert_service_pb2.AlertRule | None = ...,
+        rule_id: _builtins.str = ...,
+        owner: Global___AlertOwner | None = ...,
+        source: _builtins.str = ...,
+        created_ms: _builtins.int = ...,
+        updated_ms: _builtins.int = ...,
+        muted_until_ms: _builtins.int = ...,
+        mute_reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["owner", b"owner", "rule", b"rule"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_ms", b"created_ms", "mute_reason", b"mute_reason", "muted_until_ms", b"muted_until_ms", "owner", b"owner", "rule", b"rule", "rule_id", b"rule_id", "source", b"source", "updated_ms", b"updated_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlertRuleRecord: _TypeAlias = AlertRuleRecord  # noqa: Y015
+
+@_typing.final
+class AlertOwner(_message.Message):
+    """The owner of an alert rule."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    HAS_STORED_CREDENTIALS_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """The user's name, without the prefix `User:`. Empty: anonymous."""
+    address: _builtins.str
+    """The address from which the user stored the rule, as gRPC writes it, for ACLs that name a host."""
+    has_stored_credentials: _builtins.bool
+    """True if the user logged in with a password or an API token. The rule then fails once the user has neither."""
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        address: _builtins.str = ...,
+        has_stored_credentials: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_stored_credentials", b"has_stored_credentials", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AlertOwner: _TypeAlias = AlertOwner  # noqa: Y015
