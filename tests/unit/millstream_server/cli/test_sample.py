@@ -39,7 +39,7 @@ def test_sample_lines_have_the_core_fields_and_are_sorted_by_time(lines):
     ages = [age for age, _ in lines]
     assert ages == sorted(ages, reverse=True)
     assert ages[0] > 23 * HOUR_MS
-    assert 100 < sum(age < 0 for age in ages) < 600
+    assert 30 < sum(age < 0 for age in ages) < 120
     for age, line in lines:
         assert line.keys() >= {"level", "message", "logger", "service", "host", "pid"}
         assert parse_timestamp_ms(line["time"], 0) == NOW_MS - age
@@ -55,6 +55,29 @@ def test_the_example_request_fails_across_services_in_one_trace(lines):
 def test_the_incident_stands_out_in_the_errors_per_hour(lines):
     errors = Counter(age // HOUR_MS for age, line in lines if line["level"] == "ERROR")
     assert errors.pop(0) > 3 * max(errors.values())
+
+
+def test_a_deployment_in_the_last_hour_brings_new_exceptions_amid_the_usual_ones(lines):
+    deployed = next(age for age, line in lines if line["message"].startswith("Deployed"))
+
+    def exceptions(ages):
+        traces = [line["exception"] for age, line in lines if "exception" in line and age in ages]
+        return {trace.splitlines()[-1].partition(":")[0] for trace in traces}
+
+    usual = exceptions(range(HOUR_MS // 2, HOUR_MS))
+    assert usual == exceptions(range(deployed, 24 * HOUR_MS))
+    assert usual & exceptions(range(deployed))
+    assert exceptions(range(deployed)) - usual == {
+        "payments.db.PoolTimeout",
+        "shop.clients.ServiceUnavailable",
+    }
+    timeouts = [line for _, line in lines if "PoolTimeout" in line.get("exception", "")]
+    assert {line["version"] for line in timeouts} == {"2.8.0"}
+
+
+def test_only_the_checkout_is_slow_during_the_incident(lines):
+    slow = [(age, line) for age, line in lines if "path" in line and line["duration_ms"] > 2000]
+    assert {(age // HOUR_MS, line["path"]) for age, line in slow} == {(0, "/checkout")}
 
 
 @pytest.fixture

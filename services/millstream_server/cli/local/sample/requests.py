@@ -13,6 +13,8 @@ _PIDS = dict(
 )
 _PRODUCTS = ("kettle", "teapot", "grinder", "mug", "toaster", "blender", "whisk", "skillet")
 _POOL_SIZE = 20
+# The versions of payments before and during the incident.
+_GOOD_VERSION, _FAULTY_VERSION = "2.7.3", "2.8.0"
 
 
 class Event(NamedTuple):
@@ -26,9 +28,14 @@ class Event(NamedTuple):
 class Request:
     """Collects the events of one request, as it passes through the services."""
 
-    def __init__(self, chance: Random, start_ms: int, request_id: str = "") -> None:
+    def __init__(
+        self, chance: Random, start_ms: int, request_id: str = "", *, is_unlucky: bool = False
+    ) -> None:
+        """An unlucky request meets every error that can happen to it."""
         self.events: list[Event] = []
         self._chance = chance
+        self._is_unlucky = is_unlucky
+        self._payments_version = _GOOD_VERSION
         self._start_ms = self._now_ms = start_ms
         self._id = request_id or f"{chance.getrandbits(32):08x}"
         self._trace_id = f"{chance.getrandbits(128):032x}"
@@ -46,7 +53,7 @@ class Request:
             self._log_after(400, 1500, "inventory.db", "WARNING", "Slow query on table stock")
         else:
             self._log_after(2, 25, "inventory.stock", "DEBUG", f"Read stock of {self._product}")
-        if self._happens(0.008):
+        if self._fails(0.002):
             self._fail("shop.views", f"Cannot render {path}", tracebacks.MISSING_PRICE)
             self._respond("GET", path, 500)
             return
@@ -66,16 +73,21 @@ class Request:
         self._log("shop.cart", "INFO", f"Added {self._product} to the cart", quantity=quantity)
         self._respond("POST", "/cart", 200)
 
-    def check_out(self, *, payments_down: bool = False) -> None:
-        """Place an order."""
+    def check_out(self, *, in_incident: bool = False) -> None:
+        """Place an order. During the incident, it waits for a connection, and usually fails."""
         order = self._chance.randrange(10_000, 100_000)
         total = self._chance.randrange(9, 240) + 0.5
         self._log("shop.checkout", "INFO", f"Checkout of order {order} started", total=total)
-        if not payments_down and self._happens(0.02):
+        if not in_incident and self._fails(0.005):
             self._fail("inventory.stock", f"Cannot reserve {self._product}", tracebacks.DEADLOCK)
             self._log("shop.checkout", "WARNING", "Retrying the reservation", attempt=2)
         self._log_after(4, 40, "inventory.stock", "INFO", f"Reserved {self._product}")
-        if payments_down:
+        if in_incident:
+            self._payments_version = _FAULTY_VERSION
+            waiting = self._chance.randint(8, 60)
+            self._log("payments.db", "WARNING", "All connections are in use", waiting=waiting)
+            self._now_ms += self._chance.randint(1200, 2400)
+        if in_incident and self._fails(0.7):
             self._time_out(order)
         elif self._happens(0.12):
             reason = self._chance.choice(("insufficient funds", "expired card", "suspected fraud"))
@@ -88,16 +100,14 @@ class Request:
             self._confirm(order)
 
     def _time_out(self, order: int) -> None:
-        waiting = self._chance.randint(8, 60)
-        self._log("payments.db", "WARNING", "All connections are in use", waiting=waiting)
-        self._now_ms += 2000
+        self._now_ms = self._start_ms + self._chance.randint(5060, 5200)
         self._fail("payments.api", "Database timeout", tracebacks.POOL_EXHAUSTED)
         self._fail("shop.checkout", f"Order {order} failed", tracebacks.PAYMENTS_UNAVAILABLE)
         self._log("inventory.stock", "INFO", f"Released {self._product}")
         self._respond("POST", "/checkout", 502)
 
     def _confirm(self, order: int) -> None:
-        if self._happens(0.03):
+        if self._fails(0.005):
             message = f"Cannot send the receipt for order {order}"
             self._fail("mailer.worker", message, tracebacks.CONNECTION_RESET)
         else:
@@ -106,9 +116,15 @@ class Request:
 
     def _respond(self, method: str, path: str, status: int) -> None:
         level = "ERROR" if status >= 500 else "INFO"
-        duration_ms = self._now_ms - self._start_ms + 1
-        message = f"{method} {path} {status}"
-        self._log("gateway.access", level, message, status=status, duration_ms=duration_ms)
+        self._log(
+            "gateway.access",
+            level,
+            f"{method} {path} {status}",
+            status=status,
+            duration_ms=self._now_ms - self._start_ms + 1,
+            path=path,
+            bytes=self._chance.randint(*((2000, 48_000) if status < 400 else (150, 600))),
+        )
 
     def _fail(self, logger: str, message: str, traceback: str) -> None:
         self._log(logger, "ERROR", message, exception=traceback)
@@ -126,7 +142,12 @@ class Request:
         host, span_id = self._spans[service]
         self._now_ms += 1 + self._chance.getrandbits(2)
         ids = {"trace_id": self._trace_id, "span_id": span_id, "request_id": self._id}
+        if service == "payments":
+            fields["version"] = self._payments_version
         self.events.append(_event(self._now_ms, logger, host, level, message, ids | fields))
+
+    def _fails(self, probability: float) -> bool:
+        return self._is_unlucky or self._happens(probability)
 
     def _happens(self, probability: float) -> bool:
         return self._chance.random() < probability
@@ -137,8 +158,12 @@ class Request:
 
 def deployment(at_ms: int, *, faulty: bool) -> Iterable[Event]:
     """Return the events of the release of payments that causes the incident, or of its rollback."""
-    message = "Deployed version 2.8.0" if faulty else "Rolled back to version 2.7.3"
-    fields = {"pool_size": 2 if faulty else _POOL_SIZE}
+    if faulty:
+        message = f"Deployed version {_FAULTY_VERSION}, with a pool of 2 instead of {_POOL_SIZE}"
+        fields = {"version": _FAULTY_VERSION, "pool_size": 2}
+    else:
+        message = f"Rolled back to version {_GOOD_VERSION}"
+        fields = {"version": _GOOD_VERSION, "pool_size": _POOL_SIZE}
     return [_event(at_ms + host, "payments.main", host, "INFO", message, fields) for host in (0, 1)]
 
 

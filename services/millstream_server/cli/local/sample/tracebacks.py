@@ -5,10 +5,10 @@ Traceback (most recent call last):
   File "/app/payments/api.py", line 58, in create_charge
     charge = ledger.record(order_id, amount)
   File "/app/payments/ledger.py", line 31, in record
-    with pool.connection(timeout=2) as connection:
+    with pool.connection(timeout=5) as connection:
   File "/app/payments/db.py", line 74, in connection
-    raise PoolTimeout(f"no free connection after {timeout} s")
-payments.db.PoolTimeout: no free connection after 2 s"""
+    raise PoolTimeout(f"all {self.size} connections were busy for {timeout} s")
+payments.db.PoolTimeout: all 2 connections were busy for 5 s"""
 
 PAYMENTS_UNAVAILABLE = """\
 Traceback (most recent call last):
