@@ -422,6 +422,71 @@ func (x *SearchResponse) GetCursor() []byte {
 	return nil
 }
 
+// The next part of the patterns. A response without a summary only reports progress.
+type ListPatternsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next patterns, sent after the scan. They are sorted by descending count. With `new_since`, errors come first, and then new
+	// patterns precede rising ones.
+	Patterns []*LogPattern `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	// The state of the search. Always set.
+	Progress *SearchProgress `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// Set in every response after the scan, of which there is at least one.
+	Summary       *PatternSummary `protobuf:"bytes,3,opt,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPatternsResponse) Reset() {
+	*x = ListPatternsResponse{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPatternsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPatternsResponse) ProtoMessage() {}
+
+func (x *ListPatternsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPatternsResponse.ProtoReflect.Descriptor instead.
+func (*ListPatternsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ListPatternsResponse) GetPatterns() []*LogPattern {
+	if x != nil {
+		return x.Patterns
+	}
+	return nil
+}
+
+func (x *ListPatternsResponse) GetProgress() *SearchProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *ListPatternsResponse) GetSummary() *PatternSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
 // A record that matches the query.
 type SearchHit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -443,7 +508,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +520,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +533,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SearchHit) GetTopic() string {
@@ -538,13 +603,25 @@ type LogLine struct {
 	RequestId *string `protobuf:"bytes,13,opt,name=request_id,json=requestId,proto3,oneof" json:"request_id,omitempty"`
 	// The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18.
 	StandardLevel *string `protobuf:"bytes,14,opt,name=standard_level,json=standardLevel,proto3,oneof" json:"standard_level,omitempty"`
+	// The type of the exception in `exception` or in the message, such as `TimeoutError`. In a chain, it is the one that was raised last.
+	ExceptionType *string `protobuf:"bytes,15,opt,name=exception_type,json=exceptionType,proto3,oneof" json:"exception_type,omitempty"`
+	// The first line of that exception's message, shortened to 1,000 characters.
+	ExceptionMessage *string `protobuf:"bytes,16,opt,name=exception_message,json=exceptionMessage,proto3,oneof" json:"exception_message,omitempty"`
+	// Its innermost frame, such as `charge (payments.py)`.
+	ExceptionFrame *string `protobuf:"bytes,17,opt,name=exception_frame,json=exceptionFrame,proto3,oneof" json:"exception_frame,omitempty"`
+	// The type of the root cause of a chain, or of the first member of a group. Unset if the exception has no cause.
+	CauseType *string `protobuf:"bytes,18,opt,name=cause_type,json=causeType,proto3,oneof" json:"cause_type,omitempty"`
+	// As `exception_message`, for the cause.
+	CauseMessage *string `protobuf:"bytes,19,opt,name=cause_message,json=causeMessage,proto3,oneof" json:"cause_message,omitempty"`
+	// As `exception_frame`, for the cause.
+	CauseFrame    *string `protobuf:"bytes,20,opt,name=cause_frame,json=causeFrame,proto3,oneof" json:"cause_frame,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +633,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +646,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LogLine) GetStructured() bool {
@@ -670,6 +747,48 @@ func (x *LogLine) GetStandardLevel() string {
 	return ""
 }
 
+func (x *LogLine) GetExceptionType() string {
+	if x != nil && x.ExceptionType != nil {
+		return *x.ExceptionType
+	}
+	return ""
+}
+
+func (x *LogLine) GetExceptionMessage() string {
+	if x != nil && x.ExceptionMessage != nil {
+		return *x.ExceptionMessage
+	}
+	return ""
+}
+
+func (x *LogLine) GetExceptionFrame() string {
+	if x != nil && x.ExceptionFrame != nil {
+		return *x.ExceptionFrame
+	}
+	return ""
+}
+
+func (x *LogLine) GetCauseType() string {
+	if x != nil && x.CauseType != nil {
+		return *x.CauseType
+	}
+	return ""
+}
+
+func (x *LogLine) GetCauseMessage() string {
+	if x != nil && x.CauseMessage != nil {
+		return *x.CauseMessage
+	}
+	return ""
+}
+
+func (x *LogLine) GetCauseFrame() string {
+	if x != nil && x.CauseFrame != nil {
+		return *x.CauseFrame
+	}
+	return ""
+}
+
 // The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
 // line with several values, as in an array, is in the group of each. A level counts as its `LogLine.standard_level`, if it has one.
 type SearchCount struct {
@@ -695,7 +814,7 @@ type SearchCount struct {
 
 func (x *SearchCount) Reset() {
 	*x = SearchCount{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +826,7 @@ func (x *SearchCount) String() string {
 func (*SearchCount) ProtoMessage() {}
 
 func (x *SearchCount) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +839,7 @@ func (x *SearchCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCount.ProtoReflect.Descriptor instead.
 func (*SearchCount) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SearchCount) GetValues() []string {
@@ -784,7 +903,7 @@ type SearchStatistic struct {
 
 func (x *SearchStatistic) Reset() {
 	*x = SearchStatistic{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +915,7 @@ func (x *SearchStatistic) String() string {
 func (*SearchStatistic) ProtoMessage() {}
 
 func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +928,7 @@ func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchStatistic.ProtoReflect.Descriptor instead.
 func (*SearchStatistic) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SearchStatistic) GetValue() float64 {
@@ -859,7 +978,7 @@ type SearchCut struct {
 
 func (x *SearchCut) Reset() {
 	*x = SearchCut{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +990,7 @@ func (x *SearchCut) String() string {
 func (*SearchCut) ProtoMessage() {}
 
 func (x *SearchCut) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1003,7 @@ func (x *SearchCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCut.ProtoReflect.Descriptor instead.
 func (*SearchCut) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SearchCut) GetReturnedSeries() uint64 {
@@ -967,7 +1086,7 @@ type SearchProgress struct {
 
 func (x *SearchProgress) Reset() {
 	*x = SearchProgress{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1098,7 @@ func (x *SearchProgress) String() string {
 func (*SearchProgress) ProtoMessage() {}
 
 func (x *SearchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1111,7 @@ func (x *SearchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProgress.ProtoReflect.Descriptor instead.
 func (*SearchProgress) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SearchProgress) GetPartitionsTotal() uint32 {
@@ -1126,7 +1245,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1257,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1270,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -1193,7 +1312,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\"\x9e\x03\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a#millstream/v1/search_patterns.proto\"\x9e\x03\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1230,13 +1349,17 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
 	"\bprogress\x18\x03 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xb6\x01\n" +
+	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xc1\x01\n" +
+	"\x14ListPatternsResponse\x125\n" +
+	"\bpatterns\x18\x01 \x03(\v2\x19.millstream.v1.LogPatternR\bpatterns\x129\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x127\n" +
+	"\asummary\x18\x03 \x01(\v2\x1d.millstream.v1.PatternSummaryR\asummary\"\xb6\x01\n" +
 	"\tSearchHit\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\x06record\x18\x02 \x01(\v2\x1f.millstream.v1.SubscribedRecordR\x06record\x12\x18\n" +
 	"\amatches\x18\x03 \x03(\tR\amatches\x12*\n" +
 	"\x04line\x18\x04 \x01(\v2\x16.millstream.v1.LogLineR\x04line\x12\x14\n" +
-	"\x05nanos\x18\x05 \x01(\rR\x05nanos\"\xc8\x04\n" +
+	"\x05nanos\x18\x05 \x01(\rR\x05nanos\"\xb6\a\n" +
 	"\aLogLine\x12\x1e\n" +
 	"\n" +
 	"structured\x18\x01 \x01(\bR\n" +
@@ -1257,7 +1380,15 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\r \x01(\tH\n" +
 	"R\trequestId\x88\x01\x01\x12*\n" +
-	"\x0estandard_level\x18\x0e \x01(\tH\vR\rstandardLevel\x88\x01\x01B\a\n" +
+	"\x0estandard_level\x18\x0e \x01(\tH\vR\rstandardLevel\x88\x01\x01\x12*\n" +
+	"\x0eexception_type\x18\x0f \x01(\tH\fR\rexceptionType\x88\x01\x01\x120\n" +
+	"\x11exception_message\x18\x10 \x01(\tH\rR\x10exceptionMessage\x88\x01\x01\x12,\n" +
+	"\x0fexception_frame\x18\x11 \x01(\tH\x0eR\x0eexceptionFrame\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"cause_type\x18\x12 \x01(\tH\x0fR\tcauseType\x88\x01\x01\x12(\n" +
+	"\rcause_message\x18\x13 \x01(\tH\x10R\fcauseMessage\x88\x01\x01\x12$\n" +
+	"\vcause_frame\x18\x14 \x01(\tH\x11R\n" +
+	"causeFrame\x88\x01\x01B\a\n" +
 	"\x05_timeB\b\n" +
 	"\x06_levelB\n" +
 	"\n" +
@@ -1273,7 +1404,13 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
 	"_exceptionB\r\n" +
 	"\v_request_idB\x11\n" +
-	"\x0f_standard_level\"\xfd\x01\n" +
+	"\x0f_standard_levelB\x11\n" +
+	"\x0f_exception_typeB\x14\n" +
+	"\x12_exception_messageB\x12\n" +
+	"\x10_exception_frameB\r\n" +
+	"\v_cause_typeB\x10\n" +
+	"\x0e_cause_messageB\x0e\n" +
+	"\f_cause_frame\"\xfd\x01\n" +
 	"\vSearchCount\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
@@ -1343,41 +1480,47 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_millstream_v1_search_service_proto_goTypes = []any{
-	(*SearchRequest)(nil),    // 0: millstream.v1.SearchRequest
-	(*SearchOffsets)(nil),    // 1: millstream.v1.SearchOffsets
-	(*SearchCounting)(nil),   // 2: millstream.v1.SearchCounting
-	(*SearchResponse)(nil),   // 3: millstream.v1.SearchResponse
-	(*SearchHit)(nil),        // 4: millstream.v1.SearchHit
-	(*LogLine)(nil),          // 5: millstream.v1.LogLine
-	(*SearchCount)(nil),      // 6: millstream.v1.SearchCount
-	(*SearchStatistic)(nil),  // 7: millstream.v1.SearchStatistic
-	(*SearchCut)(nil),        // 8: millstream.v1.SearchCut
-	(*SearchProgress)(nil),   // 9: millstream.v1.SearchProgress
-	(*SearchFailure)(nil),    // 10: millstream.v1.SearchFailure
-	(*SubscribedRecord)(nil), // 11: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),         // 12: millstream.v1.ErrorReason
+	(*SearchRequest)(nil),        // 0: millstream.v1.SearchRequest
+	(*SearchOffsets)(nil),        // 1: millstream.v1.SearchOffsets
+	(*SearchCounting)(nil),       // 2: millstream.v1.SearchCounting
+	(*SearchResponse)(nil),       // 3: millstream.v1.SearchResponse
+	(*ListPatternsResponse)(nil), // 4: millstream.v1.ListPatternsResponse
+	(*SearchHit)(nil),            // 5: millstream.v1.SearchHit
+	(*LogLine)(nil),              // 6: millstream.v1.LogLine
+	(*SearchCount)(nil),          // 7: millstream.v1.SearchCount
+	(*SearchStatistic)(nil),      // 8: millstream.v1.SearchStatistic
+	(*SearchCut)(nil),            // 9: millstream.v1.SearchCut
+	(*SearchProgress)(nil),       // 10: millstream.v1.SearchProgress
+	(*SearchFailure)(nil),        // 11: millstream.v1.SearchFailure
+	(*LogPattern)(nil),           // 12: millstream.v1.LogPattern
+	(*PatternSummary)(nil),       // 13: millstream.v1.PatternSummary
+	(*SubscribedRecord)(nil),     // 14: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),             // 15: millstream.v1.ErrorReason
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
 	1,  // 1: millstream.v1.SearchRequest.offsets:type_name -> millstream.v1.SearchOffsets
-	4,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
-	6,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
-	9,  // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	11, // 5: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
-	5,  // 6: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	7,  // 7: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	10, // 8: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	8,  // 9: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	12, // 10: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 11: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	3,  // 12: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	12, // [12:13] is the sub-list for method output_type
-	11, // [11:12] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
+	7,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
+	10, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
+	12, // 5: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	10, // 6: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
+	13, // 7: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	14, // 8: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	6,  // 9: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
+	8,  // 10: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	11, // 11: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	9,  // 12: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	15, // 13: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 14: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	3,  // 15: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	15, // [15:16] is the sub-list for method output_type
+	14, // [14:15] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1387,19 +1530,20 @@ func file_millstream_v1_search_service_proto_init() {
 	}
 	file_millstream_v1_broker_service_proto_init()
 	file_millstream_v1_errors_proto_init()
+	file_millstream_v1_search_patterns_proto_init()
 	file_millstream_v1_search_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_millstream_v1_search_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[9].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

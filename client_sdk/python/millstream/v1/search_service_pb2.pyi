@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
+from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -235,6 +236,44 @@ class SearchResponse(_message.Message):
 Global___SearchResponse: _TypeAlias = SearchResponse  # noqa: Y015
 
 @_typing.final
+class ListPatternsResponse(_message.Message):
+    """The next part of the patterns. A response without a summary only reports progress."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATTERNS_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
+    SUMMARY_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def patterns(self) -> _containers.RepeatedCompositeFieldContainer[_search_patterns_pb2.LogPattern]:
+        """The next patterns, sent after the scan. They are sorted by descending count. With `new_since`, errors come first, and then new
+        patterns precede rising ones.
+        """
+
+    @_builtins.property
+    def progress(self) -> Global___SearchProgress:
+        """The state of the search. Always set."""
+
+    @_builtins.property
+    def summary(self) -> _search_patterns_pb2.PatternSummary:
+        """Set in every response after the scan, of which there is at least one."""
+
+    def __init__(
+        self,
+        *,
+        patterns: _abc.Iterable[_search_patterns_pb2.LogPattern] | None = ...,
+        progress: Global___SearchProgress | None = ...,
+        summary: _search_patterns_pb2.PatternSummary | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress", "summary", b"summary"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["patterns", b"patterns", "progress", b"progress", "summary", b"summary"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListPatternsResponse: _TypeAlias = ListPatternsResponse  # noqa: Y015
+
+@_typing.final
 class SearchHit(_message.Message):
     """A record that matches the query."""
 
@@ -304,6 +343,12 @@ class LogLine(_message.Message):
     OTHER_JSON_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     STANDARD_LEVEL_FIELD_NUMBER: _builtins.int
+    EXCEPTION_TYPE_FIELD_NUMBER: _builtins.int
+    EXCEPTION_MESSAGE_FIELD_NUMBER: _builtins.int
+    EXCEPTION_FRAME_FIELD_NUMBER: _builtins.int
+    CAUSE_TYPE_FIELD_NUMBER: _builtins.int
+    CAUSE_MESSAGE_FIELD_NUMBER: _builtins.int
+    CAUSE_FRAME_FIELD_NUMBER: _builtins.int
     structured: _builtins.bool
     """The fields hold the whole content of the line, as for a JSON object. Otherwise, show the record's value in place of the message."""
     time: _builtins.str
@@ -332,6 +377,18 @@ class LogLine(_message.Message):
     """The value of the field `request_id`, which links the lines of a request that has no trace. It also stays in `other_json`."""
     standard_level: _builtins.str
     """The known level as which queries and counts treat the line, such as ERROR for a custom level with the severity number 18."""
+    exception_type: _builtins.str
+    """The type of the exception in `exception` or in the message, such as `TimeoutError`. In a chain, it is the one that was raised last."""
+    exception_message: _builtins.str
+    """The first line of that exception's message, shortened to 1,000 characters."""
+    exception_frame: _builtins.str
+    """Its innermost frame, such as `charge (payments.py)`."""
+    cause_type: _builtins.str
+    """The type of the root cause of a chain, or of the first member of a group. Unset if the exception has no cause."""
+    cause_message: _builtins.str
+    """As `exception_message`, for the cause."""
+    cause_frame: _builtins.str
+    """As `exception_frame`, for the cause."""
     def __init__(
         self,
         *,
@@ -349,13 +406,31 @@ class LogLine(_message.Message):
         other_json: _builtins.str = ...,
         request_id: _builtins.str | None = ...,
         standard_level: _builtins.str | None = ...,
+        exception_type: _builtins.str | None = ...,
+        exception_message: _builtins.str | None = ...,
+        exception_frame: _builtins.str | None = ...,
+        cause_type: _builtins.str | None = ...,
+        cause_message: _builtins.str | None = ...,
+        cause_frame: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_cause_frame", b"_cause_frame", "_cause_message", b"_cause_message", "_cause_type", b"_cause_type", "_exception", b"_exception", "_exception_frame", b"_exception_frame", "_exception_message", b"_exception_message", "_exception_type", b"_exception_type", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "cause_frame", b"cause_frame", "cause_message", b"cause_message", "cause_type", b"cause_type", "exception", b"exception", "exception_frame", b"exception_frame", "exception_message", b"exception_message", "exception_type", b"exception_type", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exception", b"_exception", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "exception", b"exception", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "other_json", b"other_json", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "structured", b"structured", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_cause_frame", b"_cause_frame", "_cause_message", b"_cause_message", "_cause_type", b"_cause_type", "_exception", b"_exception", "_exception_frame", b"_exception_frame", "_exception_message", b"_exception_message", "_exception_type", b"_exception_type", "_host", b"_host", "_level", b"_level", "_logger", b"_logger", "_message", b"_message", "_pid", b"_pid", "_request_id", b"_request_id", "_service", b"_service", "_span_id", b"_span_id", "_standard_level", b"_standard_level", "_time", b"_time", "_trace_id", b"_trace_id", "cause_frame", b"cause_frame", "cause_message", b"cause_message", "cause_type", b"cause_type", "exception", b"exception", "exception_frame", b"exception_frame", "exception_message", b"exception_message", "exception_type", b"exception_type", "host", b"host", "level", b"level", "logger", b"logger", "message", b"message", "other_json", b"other_json", "pid", b"pid", "request_id", b"request_id", "service", b"service", "span_id", b"span_id", "standard_level", b"standard_level", "structured", b"structured", "time", b"time", "trace_id", b"trace_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__cause_frame: _TypeAlias = _typing.Literal["cause_frame"]  # noqa: Y015
+    _WhichOneofArgType__cause_frame: _TypeAlias = _typing.Literal["_cause_frame", b"_cause_frame"]  # noqa: Y015
+    _WhichOneofReturnType__cause_message: _TypeAlias = _typing.Literal["cause_message"]  # noqa: Y015
+    _WhichOneofArgType__cause_message: _TypeAlias = _typing.Literal["_cause_message", b"_cause_message"]  # noqa: Y015
+    _WhichOneofReturnType__cause_type: _TypeAlias = _typing.Literal["cause_type"]  # noqa: Y015
+    _WhichOneofArgType__cause_type: _TypeAlias = _typing.Literal["_cause_type", b"_cause_type"]  # noqa: Y015
     _WhichOneofReturnType__exception: _TypeAlias = _typing.Literal["exception"]  # noqa: Y015
     _WhichOneofArgType__exception: _TypeAlias = _typing.Literal["_exception", b"_exception"]  # noqa: Y015
+    _WhichOneofReturnType__exception_frame: _TypeAlias = _typing.Literal["exception_frame"]  # noqa: Y015
+    _WhichOneofArgType__exception_frame: _TypeAlias = _typing.Literal["_exception_frame", b"_exception_frame"]  # noqa: Y015
+    _WhichOneofReturnType__exception_message: _TypeAlias = _typing.Literal["exception_message"]  # noqa: Y015
+    _WhichOneofArgType__exception_message: _TypeAlias = _typing.Literal["_exception_message", b"_exception_message"]  # noqa: Y015
+    _WhichOneofReturnType__exception_type: _TypeAlias = _typing.Literal["exception_type"]  # noqa: Y015
+    _WhichOneofArgType__exception_type: _TypeAlias = _typing.Literal["_exception_type", b"_exception_type"]  # noqa: Y015
     _WhichOneofReturnType__host: _TypeAlias = _typing.Literal["host"]  # noqa: Y015
     _WhichOneofArgType__host: _TypeAlias = _typing.Literal["_host", b"_host"]  # noqa: Y015
     _WhichOneofReturnType__level: _TypeAlias = _typing.Literal["level"]  # noqa: Y015
@@ -379,7 +454,19 @@ class LogLine(_message.Message):
     _WhichOneofReturnType__trace_id: _TypeAlias = _typing.Literal["trace_id"]  # noqa: Y015
     _WhichOneofArgType__trace_id: _TypeAlias = _typing.Literal["_trace_id", b"_trace_id"]  # noqa: Y015
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cause_frame) -> _WhichOneofReturnType__cause_frame | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cause_message) -> _WhichOneofReturnType__cause_message | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cause_type) -> _WhichOneofReturnType__cause_type | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__exception) -> _WhichOneofReturnType__exception | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exception_frame) -> _WhichOneofReturnType__exception_frame | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exception_message) -> _WhichOneofReturnType__exception_message | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exception_type) -> _WhichOneofReturnType__exception_type | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__host) -> _WhichOneofReturnType__host | None: ...
     @_typing.overload

@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import errors_pb2 as _errors_pb2
+from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
 import builtins as _builtins
 import sys
@@ -200,6 +201,7 @@ class SearchSpanRequest(_message.Message):
     PROBE_WITHOUT_SAMPLE_FIELD_NUMBER: _builtins.int
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
+    SIGNATURES_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -252,6 +254,10 @@ class SearchSpanRequest(_message.Message):
     def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Count only these series. Each is the digests of its values, joined. Empty: all series. Version 0.3.0 ignores it."""
 
+    @_builtins.property
+    def signatures(self) -> Global___SignatureCounting:
+        """Count the hits by their signature."""
+
     def __init__(
         self,
         *,
@@ -277,10 +283,11 @@ class SearchSpanRequest(_message.Message):
         probe_without_sample: _builtins.bool = ...,
         needs_few_hits: _builtins.bool = ...,
         series: _abc.Iterable[_builtins.str] | None = ...,
+        signatures: Global___SignatureCounting | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -399,6 +406,7 @@ class SearchSpanResponse(_message.Message):
     PARTIALS_FIELD_NUMBER: _builtins.int
     EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
+    SIGNATURES_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -447,6 +455,10 @@ class SearchSpanResponse(_message.Message):
     def excluded_counts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
         """The sum of the counts that `SearchSpanRequest.series` excluded, with the same keys as `overlaps`, which includes these counts."""
 
+    @_builtins.property
+    def signatures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SignatureCount]:
+        """The result for `SearchSpanRequest.signatures`."""
+
     def __init__(
         self,
         *,
@@ -464,14 +476,97 @@ class SearchSpanResponse(_message.Message):
         partials: _abc.Iterable[_builtins.bytes] | None = ...,
         excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         has_matches: _builtins.bool = ...,
+        signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SearchSpanResponse: _TypeAlias = SearchSpanResponse  # noqa: Y015
+
+@_typing.final
+class SignatureCounting(_message.Message):
+    """How to count hits by their signature, which is a level and a message without its values."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    NEW_SINCE_MS_FIELD_NUMBER: _builtins.int
+    interval_ms: _builtins.int
+    """The shortest time bucket that the search can use, milliseconds."""
+    new_since_ms: _builtins.int
+    """As in `PatternSummary`."""
+    def __init__(
+        self,
+        *,
+        interval_ms: _builtins.int = ...,
+        new_since_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms", "interval_ms", b"interval_ms", "new_since_ms", b"new_since_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__new_since_ms: _TypeAlias = _typing.Literal["new_since_ms"]  # noqa: Y015
+    _WhichOneofArgType__new_since_ms: _TypeAlias = _typing.Literal["_new_since_ms", b"_new_since_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__new_since_ms) -> _WhichOneofReturnType__new_since_ms | None: ...
+
+Global___SignatureCounting: _TypeAlias = SignatureCounting  # noqa: Y015
+
+@_typing.final
+class SignatureCount(_message.Message):
+    """The hits with one signature. Fields that `LogPattern` also has mean the same."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEVEL_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    FIRST_MS_FIELD_NUMBER: _builtins.int
+    LAST_MS_FIELD_NUMBER: _builtins.int
+    INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    RECENT_COUNT_FIELD_NUMBER: _builtins.int
+    EXAMPLE_FIELD_NUMBER: _builtins.int
+    level: _builtins.str
+    """The level."""
+    text: _builtins.str
+    """The masked message."""
+    first_ms: _builtins.int
+    """The earliest timestamp."""
+    last_ms: _builtins.int
+    """The latest timestamp."""
+    interval_ms: _builtins.int
+    """The length of a time bucket, milliseconds."""
+    recent_count: _builtins.int
+    """The number of hits from `SignatureCounting.new_since_ms` on."""
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of hits in each bucket, from that of `first_ms` to that of `last_ms`."""
+
+    @_builtins.property
+    def example(self) -> _search_patterns_pb2.PatternExample:
+        """The latest hit."""
+
+    def __init__(
+        self,
+        *,
+        level: _builtins.str = ...,
+        text: _builtins.str = ...,
+        first_ms: _builtins.int = ...,
+        last_ms: _builtins.int = ...,
+        interval_ms: _builtins.int = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+        recent_count: _builtins.int = ...,
+        example: _search_patterns_pb2.PatternExample | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "example", b"example", "first_ms", b"first_ms", "interval_ms", b"interval_ms", "last_ms", b"last_ms", "level", b"level", "recent_count", b"recent_count", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SignatureCount: _TypeAlias = SignatureCount  # noqa: Y015
 
 @_typing.final
 class RemainingSpan(_message.Message):
