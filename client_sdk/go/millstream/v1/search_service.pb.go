@@ -422,6 +422,61 @@ func (x *SearchResponse) GetCursor() []byte {
 	return nil
 }
 
+// The state of a listing of fields.
+type ListFieldsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The whole result. It is set in the last response, and in some earlier ones with `ListFieldsRequest.provisional`.
+	List *FieldList `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
+	// The state of the search. Always set.
+	Progress      *SearchProgress `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListFieldsResponse) Reset() {
+	*x = ListFieldsResponse{}
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListFieldsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListFieldsResponse) ProtoMessage() {}
+
+func (x *ListFieldsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListFieldsResponse.ProtoReflect.Descriptor instead.
+func (*ListFieldsResponse) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ListFieldsResponse) GetList() *FieldList {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+func (x *ListFieldsResponse) GetProgress() *SearchProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 // The next part of the patterns. A response without a summary only reports progress.
 type ListPatternsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -438,7 +493,7 @@ type ListPatternsResponse struct {
 
 func (x *ListPatternsResponse) Reset() {
 	*x = ListPatternsResponse{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -450,7 +505,7 @@ func (x *ListPatternsResponse) String() string {
 func (*ListPatternsResponse) ProtoMessage() {}
 
 func (x *ListPatternsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[4]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -463,7 +518,7 @@ func (x *ListPatternsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPatternsResponse.ProtoReflect.Descriptor instead.
 func (*ListPatternsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{4}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListPatternsResponse) GetPatterns() []*LogPattern {
@@ -508,7 +563,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +575,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[5]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +588,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{5}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SearchHit) GetTopic() string {
@@ -621,7 +676,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +688,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[6]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +701,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{6}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LogLine) GetStructured() bool {
@@ -814,7 +869,7 @@ type SearchCount struct {
 
 func (x *SearchCount) Reset() {
 	*x = SearchCount{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -826,7 +881,7 @@ func (x *SearchCount) String() string {
 func (*SearchCount) ProtoMessage() {}
 
 func (x *SearchCount) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[7]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -839,7 +894,7 @@ func (x *SearchCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCount.ProtoReflect.Descriptor instead.
 func (*SearchCount) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{7}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SearchCount) GetValues() []string {
@@ -903,7 +958,7 @@ type SearchStatistic struct {
 
 func (x *SearchStatistic) Reset() {
 	*x = SearchStatistic{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +970,7 @@ func (x *SearchStatistic) String() string {
 func (*SearchStatistic) ProtoMessage() {}
 
 func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[8]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +983,7 @@ func (x *SearchStatistic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchStatistic.ProtoReflect.Descriptor instead.
 func (*SearchStatistic) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{8}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SearchStatistic) GetValue() float64 {
@@ -978,7 +1033,7 @@ type SearchCut struct {
 
 func (x *SearchCut) Reset() {
 	*x = SearchCut{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1045,7 @@ func (x *SearchCut) String() string {
 func (*SearchCut) ProtoMessage() {}
 
 func (x *SearchCut) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[9]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1058,7 @@ func (x *SearchCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchCut.ProtoReflect.Descriptor instead.
 func (*SearchCut) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{9}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SearchCut) GetReturnedSeries() uint64 {
@@ -1086,7 +1141,7 @@ type SearchProgress struct {
 
 func (x *SearchProgress) Reset() {
 	*x = SearchProgress{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1153,7 @@ func (x *SearchProgress) String() string {
 func (*SearchProgress) ProtoMessage() {}
 
 func (x *SearchProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[10]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1166,7 @@ func (x *SearchProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProgress.ProtoReflect.Descriptor instead.
 func (*SearchProgress) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{10}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SearchProgress) GetPartitionsTotal() uint32 {
@@ -1245,7 +1300,7 @@ type SearchFailure struct {
 
 func (x *SearchFailure) Reset() {
 	*x = SearchFailure{}
-	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1312,7 @@ func (x *SearchFailure) String() string {
 func (*SearchFailure) ProtoMessage() {}
 
 func (x *SearchFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_search_service_proto_msgTypes[11]
+	mi := &file_millstream_v1_search_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1325,7 @@ func (x *SearchFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFailure.ProtoReflect.Descriptor instead.
 func (*SearchFailure) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{11}
+	return file_millstream_v1_search_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SearchFailure) GetTopic() string {
@@ -1312,7 +1367,7 @@ var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\n" +
-	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a#millstream/v1/search_patterns.proto\"\x9e\x03\n" +
+	"\"millstream/v1/search_service.proto\x12\rmillstream.v1\x1a\"millstream/v1/broker_service.proto\x1a\x1amillstream/v1/errors.proto\x1a!millstream/v1/search_fields.proto\x1a#millstream/v1/search_patterns.proto\"\x9e\x03\n" +
 	"\rSearchRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
@@ -1349,7 +1404,10 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x04hits\x18\x01 \x03(\v2\x18.millstream.v1.SearchHitR\x04hits\x122\n" +
 	"\x06counts\x18\x02 \x03(\v2\x1a.millstream.v1.SearchCountR\x06counts\x129\n" +
 	"\bprogress\x18\x03 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x12\x16\n" +
-	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"\xc1\x01\n" +
+	"\x06cursor\x18\x04 \x01(\fR\x06cursor\"}\n" +
+	"\x12ListFieldsResponse\x12,\n" +
+	"\x04list\x18\x01 \x01(\v2\x18.millstream.v1.FieldListR\x04list\x129\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\"\xc1\x01\n" +
 	"\x14ListPatternsResponse\x125\n" +
 	"\bpatterns\x18\x01 \x03(\v2\x19.millstream.v1.LogPatternR\bpatterns\x129\n" +
 	"\bprogress\x18\x02 \x01(\v2\x1d.millstream.v1.SearchProgressR\bprogress\x127\n" +
@@ -1480,47 +1538,51 @@ func file_millstream_v1_search_service_proto_rawDescGZIP() []byte {
 	return file_millstream_v1_search_service_proto_rawDescData
 }
 
-var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_millstream_v1_search_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SearchRequest)(nil),        // 0: millstream.v1.SearchRequest
 	(*SearchOffsets)(nil),        // 1: millstream.v1.SearchOffsets
 	(*SearchCounting)(nil),       // 2: millstream.v1.SearchCounting
 	(*SearchResponse)(nil),       // 3: millstream.v1.SearchResponse
-	(*ListPatternsResponse)(nil), // 4: millstream.v1.ListPatternsResponse
-	(*SearchHit)(nil),            // 5: millstream.v1.SearchHit
-	(*LogLine)(nil),              // 6: millstream.v1.LogLine
-	(*SearchCount)(nil),          // 7: millstream.v1.SearchCount
-	(*SearchStatistic)(nil),      // 8: millstream.v1.SearchStatistic
-	(*SearchCut)(nil),            // 9: millstream.v1.SearchCut
-	(*SearchProgress)(nil),       // 10: millstream.v1.SearchProgress
-	(*SearchFailure)(nil),        // 11: millstream.v1.SearchFailure
-	(*LogPattern)(nil),           // 12: millstream.v1.LogPattern
-	(*PatternSummary)(nil),       // 13: millstream.v1.PatternSummary
-	(*SubscribedRecord)(nil),     // 14: millstream.v1.SubscribedRecord
-	(ErrorReason)(0),             // 15: millstream.v1.ErrorReason
+	(*ListFieldsResponse)(nil),   // 4: millstream.v1.ListFieldsResponse
+	(*ListPatternsResponse)(nil), // 5: millstream.v1.ListPatternsResponse
+	(*SearchHit)(nil),            // 6: millstream.v1.SearchHit
+	(*LogLine)(nil),              // 7: millstream.v1.LogLine
+	(*SearchCount)(nil),          // 8: millstream.v1.SearchCount
+	(*SearchStatistic)(nil),      // 9: millstream.v1.SearchStatistic
+	(*SearchCut)(nil),            // 10: millstream.v1.SearchCut
+	(*SearchProgress)(nil),       // 11: millstream.v1.SearchProgress
+	(*SearchFailure)(nil),        // 12: millstream.v1.SearchFailure
+	(*FieldList)(nil),            // 13: millstream.v1.FieldList
+	(*LogPattern)(nil),           // 14: millstream.v1.LogPattern
+	(*PatternSummary)(nil),       // 15: millstream.v1.PatternSummary
+	(*SubscribedRecord)(nil),     // 16: millstream.v1.SubscribedRecord
+	(ErrorReason)(0),             // 17: millstream.v1.ErrorReason
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
 	1,  // 1: millstream.v1.SearchRequest.offsets:type_name -> millstream.v1.SearchOffsets
-	5,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
-	7,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
-	10, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
-	12, // 5: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
-	10, // 6: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
-	13, // 7: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
-	14, // 8: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
-	6,  // 9: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
-	8,  // 10: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
-	11, // 11: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
-	9,  // 12: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
-	15, // 13: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
-	0,  // 14: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	3,  // 15: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	15, // [15:16] is the sub-list for method output_type
-	14, // [14:15] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	6,  // 2: millstream.v1.SearchResponse.hits:type_name -> millstream.v1.SearchHit
+	8,  // 3: millstream.v1.SearchResponse.counts:type_name -> millstream.v1.SearchCount
+	11, // 4: millstream.v1.SearchResponse.progress:type_name -> millstream.v1.SearchProgress
+	13, // 5: millstream.v1.ListFieldsResponse.list:type_name -> millstream.v1.FieldList
+	11, // 6: millstream.v1.ListFieldsResponse.progress:type_name -> millstream.v1.SearchProgress
+	14, // 7: millstream.v1.ListPatternsResponse.patterns:type_name -> millstream.v1.LogPattern
+	11, // 8: millstream.v1.ListPatternsResponse.progress:type_name -> millstream.v1.SearchProgress
+	15, // 9: millstream.v1.ListPatternsResponse.summary:type_name -> millstream.v1.PatternSummary
+	16, // 10: millstream.v1.SearchHit.record:type_name -> millstream.v1.SubscribedRecord
+	7,  // 11: millstream.v1.SearchHit.line:type_name -> millstream.v1.LogLine
+	9,  // 12: millstream.v1.SearchCount.statistics:type_name -> millstream.v1.SearchStatistic
+	12, // 13: millstream.v1.SearchProgress.failures:type_name -> millstream.v1.SearchFailure
+	10, // 14: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
+	17, // 15: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
+	0,  // 16: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
+	3,  // 17: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	17, // [17:18] is the sub-list for method output_type
+	16, // [16:17] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_search_service_proto_init() }
@@ -1530,20 +1592,21 @@ func file_millstream_v1_search_service_proto_init() {
 	}
 	file_millstream_v1_broker_service_proto_init()
 	file_millstream_v1_errors_proto_init()
+	file_millstream_v1_search_fields_proto_init()
 	file_millstream_v1_search_patterns_proto_init()
 	file_millstream_v1_search_service_proto_msgTypes[0].OneofWrappers = []any{}
-	file_millstream_v1_search_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[7].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[9].OneofWrappers = []any{}
 	file_millstream_v1_search_service_proto_msgTypes[10].OneofWrappers = []any{}
+	file_millstream_v1_search_service_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_search_service_proto_rawDesc), len(file_millstream_v1_search_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

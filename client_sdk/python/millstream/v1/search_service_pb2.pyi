@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import broker_service_pb2 as _broker_service_pb2
 from millstream.v1 import errors_pb2 as _errors_pb2
+from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 import builtins as _builtins
 import sys
@@ -234,6 +235,36 @@ class SearchResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SearchResponse: _TypeAlias = SearchResponse  # noqa: Y015
+
+@_typing.final
+class ListFieldsResponse(_message.Message):
+    """The state of a listing of fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LIST_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def list(self) -> _search_fields_pb2.FieldList:
+        """The whole result. It is set in the last response, and in some earlier ones with `ListFieldsRequest.provisional`."""
+
+    @_builtins.property
+    def progress(self) -> Global___SearchProgress:
+        """The state of the search. Always set."""
+
+    def __init__(
+        self,
+        *,
+        list: _search_fields_pb2.FieldList | None = ...,
+        progress: Global___SearchProgress | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["list", b"list", "progress", b"progress"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["list", b"list", "progress", b"progress"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListFieldsResponse: _TypeAlias = ListFieldsResponse  # noqa: Y015
 
 @_typing.final
 class ListPatternsResponse(_message.Message):

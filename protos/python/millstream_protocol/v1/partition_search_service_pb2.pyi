@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from millstream.v1 import errors_pb2 as _errors_pb2
+from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
 import builtins as _builtins
@@ -202,6 +203,7 @@ class SearchSpanRequest(_message.Message):
     NEEDS_FEW_HITS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
+    LIST_FIELDS_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -258,6 +260,10 @@ class SearchSpanRequest(_message.Message):
     def signatures(self) -> Global___SignatureCounting:
         """Count the hits by their signature."""
 
+    @_builtins.property
+    def list_fields(self) -> _search_fields_pb2.ListFieldsRequest:
+        """Return the fields of the hits. Only `top`, `fields` and `value_contains` apply."""
+
     def __init__(
         self,
         *,
@@ -284,10 +290,11 @@ class SearchSpanRequest(_message.Message):
         needs_few_hits: _builtins.bool = ...,
         series: _abc.Iterable[_builtins.str] | None = ...,
         signatures: Global___SignatureCounting | None = ...,
+        list_fields: _search_fields_pb2.ListFieldsRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "list_fields", b"list_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -407,6 +414,7 @@ class SearchSpanResponse(_message.Message):
     EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -459,6 +467,10 @@ class SearchSpanResponse(_message.Message):
     def signatures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SignatureCount]:
         """The result for `SearchSpanRequest.signatures`."""
 
+    @_builtins.property
+    def fields(self) -> Global___ScannedFields:
+        """The result for `SearchSpanRequest.list_fields`."""
+
     def __init__(
         self,
         *,
@@ -477,10 +489,11 @@ class SearchSpanResponse(_message.Message):
         excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         has_matches: _builtins.bool = ...,
         signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
+        fields: Global___ScannedFields | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["probes", b"probes"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -567,6 +580,118 @@ class SignatureCount(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SignatureCount: _TypeAlias = SignatureCount  # noqa: Y015
+
+@_typing.final
+class ScannedFields(_message.Message):
+    """The fields of the hits of one scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIELDS_FIELD_NUMBER: _builtins.int
+    TOTAL_LINES_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_LINES_FIELD_NUMBER: _builtins.int
+    UNNAMED_LINES_FIELD_NUMBER: _builtins.int
+    total_lines: _builtins.int
+    """The number of hits."""
+    dropped_field_lines: _builtins.int
+    """No field that was dropped for lack of space is in more hits than this."""
+    unnamed_lines: _builtins.int
+    """The number of hits that have a name which cannot be listed."""
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScannedField]:
+        """The fields. Their figures are exact."""
+
+    def __init__(
+        self,
+        *,
+        fields: _abc.Iterable[Global___ScannedField] | None = ...,
+        total_lines: _builtins.int = ...,
+        dropped_field_lines: _builtins.int = ...,
+        unnamed_lines: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dropped_field_lines", b"dropped_field_lines", "fields", b"fields", "total_lines", b"total_lines", "unnamed_lines", b"unnamed_lines"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScannedFields: _TypeAlias = ScannedFields  # noqa: Y015
+
+@_typing.final
+class ScannedField(_message.Message):
+    """One field of the hits of a scan."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class TypesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NAME_FIELD_NUMBER: _builtins.int
+    LINES_FIELD_NUMBER: _builtins.int
+    TYPES_FIELD_NUMBER: _builtins.int
+    IS_DUPLICATE_FIELD_NUMBER: _builtins.int
+    SPELLINGS_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    DROPPED_VALUE_LINES_FIELD_NUMBER: _builtins.int
+    DISTINCT_VALUES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """As in `FieldSummary`."""
+    lines: _builtins.int
+    """As in `FieldSummary`."""
+    is_duplicate: _builtins.bool
+    """In all these hits, the field only repeats another field, as `msg` repeats `message`."""
+    dropped_value_lines: _builtins.int
+    """No value that was dropped is in more hits than this."""
+    distinct_values: _builtins.int
+    """The number of distinct values, including those that were dropped."""
+    @_builtins.property
+    def types(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The number of values of each type."""
+
+    @_builtins.property
+    def spellings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The spellings of the most frequent values."""
+
+    @_builtins.property
+    def counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The number of hits with each spelling."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        lines: _builtins.int = ...,
+        types: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        is_duplicate: _builtins.bool = ...,
+        spellings: _abc.Iterable[_builtins.str] | None = ...,
+        counts: _abc.Iterable[_builtins.int] | None = ...,
+        dropped_value_lines: _builtins.int = ...,
+        distinct_values: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "distinct_values", b"distinct_values", "dropped_value_lines", b"dropped_value_lines", "is_duplicate", b"is_duplicate", "lines", b"lines", "name", b"name", "spellings", b"spellings", "types", b"types"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScannedField: _TypeAlias = ScannedField  # noqa: Y015
 
 @_typing.final
 class RemainingSpan(_message.Message):

@@ -10,6 +10,8 @@ import type { SubscribedRecord } from "./broker_service_pb.js";
 import { file_millstream_v1_broker_service } from "./broker_service_pb.js";
 import type { ErrorReason } from "./errors_pb.js";
 import { file_millstream_v1_errors } from "./errors_pb.js";
+import type { FieldList } from "./search_fields_pb.js";
+import { file_millstream_v1_search_fields } from "./search_fields_pb.js";
 import type { LogPattern, PatternSummary } from "./search_patterns_pb.js";
 import { file_millstream_v1_search_patterns } from "./search_patterns_pb.js";
 import type { Message } from "@bufbuild/protobuf";
@@ -18,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQijAEKDlNlYXJjaENvdW50aW5nEg4KBmZpZWxkcxgBIAMoCRITCgtpbnRlcnZhbF9tcxgCIAEoBBIRCglvcmlnaW5fbXMYAyABKAMSEgoKc3RhdGlzdGljcxgEIAMoCRILCgN0b3AYBSABKA0SDgoGdG9wX2J5GAYgASgJEhEKCWFsbG93X2N1dBgHIAEoCCKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCKkAQoUTGlzdFBhdHRlcm5zUmVzcG9uc2USKwoIcGF0dGVybnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkxvZ1BhdHRlcm4SLwoIcHJvZ3Jlc3MYAiABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEi4KB3N1bW1hcnkYAyABKAsyHS5taWxsc3RyZWFtLnYxLlBhdHRlcm5TdW1tYXJ5IpEBCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkSJAoEbGluZRgEIAEoCzIWLm1pbGxzdHJlYW0udjEuTG9nTGluZRINCgVuYW5vcxgFIAEoDSLhBQoHTG9nTGluZRISCgpzdHJ1Y3R1cmVkGAEgASgIEhEKBHRpbWUYAiABKAlIAIgBARISCgVsZXZlbBgDIAEoCUgBiAEBEhQKB21lc3NhZ2UYBCABKAlIAogBARITCgZsb2dnZXIYBSABKAlIA4gBARIUCgdzZXJ2aWNlGAYgASgJSASIAQESEQoEaG9zdBgHIAEoCUgFiAEBEhAKA3BpZBgIIAEoA0gGiAEBEhUKCHRyYWNlX2lkGAkgASgJSAeIAQESFAoHc3Bhbl9pZBgKIAEoCUgIiAEBEhYKCWV4Y2VwdGlvbhgLIAEoCUgJiAEBEhIKCm90aGVyX2pzb24YDCABKAkSFwoKcmVxdWVzdF9pZBgNIAEoCUgKiAEBEhsKDnN0YW5kYXJkX2xldmVsGA4gASgJSAuIAQESGwoOZXhjZXB0aW9uX3R5cGUYDyABKAlIDIgBARIeChFleGNlcHRpb25fbWVzc2FnZRgQIAEoCUgNiAEBEhwKD2V4Y2VwdGlvbl9mcmFtZRgRIAEoCUgOiAEBEhcKCmNhdXNlX3R5cGUYEiABKAlID4gBARIaCg1jYXVzZV9tZXNzYWdlGBMgASgJSBCIAQESGAoLY2F1c2VfZnJhbWUYFCABKAlIEYgBAUIHCgVfdGltZUIICgZfbGV2ZWxCCgoIX21lc3NhZ2VCCQoHX2xvZ2dlckIKCghfc2VydmljZUIHCgVfaG9zdEIGCgRfcGlkQgsKCV90cmFjZV9pZEIKCghfc3Bhbl9pZEIMCgpfZXhjZXB0aW9uQg0KC19yZXF1ZXN0X2lkQhEKD19zdGFuZGFyZF9sZXZlbEIRCg9fZXhjZXB0aW9uX3R5cGVCFAoSX2V4Y2VwdGlvbl9tZXNzYWdlQhIKEF9leGNlcHRpb25fZnJhbWVCDQoLX2NhdXNlX3R5cGVCEAoOX2NhdXNlX21lc3NhZ2VCDgoMX2NhdXNlX2ZyYW1lIrsBCgtTZWFyY2hDb3VudBIOCgZ2YWx1ZXMYASADKAkSHAoPYnVja2V0X3N0YXJ0X21zGAIgASgDSACIAQESDQoFY291bnQYAyABKAQSEQoJY29uZGl0aW9uGAQgASgJEhQKDGJ1Y2tldF90b3RhbBgFIAEoBBIyCgpzdGF0aXN0aWNzGAYgAygLMh4ubWlsbHN0cmVhbS52MS5TZWFyY2hTdGF0aXN0aWNCEgoQX2J1Y2tldF9zdGFydF9tcyJ2Cg9TZWFyY2hTdGF0aXN0aWMSEgoFdmFsdWUYASABKAFIAIgBARIVCg1sYXJnZV9pbnRlZ2VyGAIgASgJEhYKDnJlbGF0aXZlX2Vycm9yGAMgASgBEhYKDnNraXBwZWRfdmFsdWVzGAQgASgEQggKBl92YWx1ZSKlAQoJU2VhcmNoQ3V0EhcKD3JldHVybmVkX3NlcmllcxgBIAEoBBIZCgx0b3RhbF9zZXJpZXMYAiABKARIAIgBARIYChByYW5raW5nX2lzX2V4YWN0GAMgASgIEhgKC29taXR0ZWRfbWF4GAQgASgBSAGIAQESDwoHbWVzc2FnZRgFIAEoCUIPCg1fdG90YWxfc2VyaWVzQg4KDF9vbWl0dGVkX21heCLVAwoOU2VhcmNoUHJvZ3Jlc3MSGAoQcGFydGl0aW9uc190b3RhbBgBIAEoDRIXCg9wYXJ0aXRpb25zX2RvbmUYAiABKA0SFgoOYnl0ZXNfc2VhcmNoZWQYAyABKAQSFwoPYnl0ZXNfcmVtYWluaW5nGAQgASgEEhcKCnJlYWNoZWRfbXMYBSABKANIAIgBARIuCghmYWlsdXJlcxgGIAMoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoRmFpbHVyZRIRCglmb2xsb3dpbmcYByABKAgSFQoNbGltaXRfcmVhY2hlZBgIIAEoCBIVCghzaW5jZV9tcxgJIAEoA0gBiAEBEhUKCHVudGlsX21zGAogASgDSAKIAQESDQoFaGludHMYCyADKAkSFQoNbmVnYXRlZF9oaW50cxgMIAMoCRIZChF0cmFuc2FjdGlvbl9oaW50cxgNIAMoCRIQCgh3YXJuaW5ncxgOIAMoCRIlCgNjdXQYDyABKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEN1dBIbChNzdXBwb3J0c19zdGF0aXN0aWNzGBAgASgIQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors, file_millstream_v1_search_patterns]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIrECCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZxIRCglpbnRlcnByZXQYDCABKAgSLQoHb2Zmc2V0cxgNIAEoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoT2Zmc2V0c0IICgZfbGltaXQiTAoNU2VhcmNoT2Zmc2V0cxIRCglwYXJ0aXRpb24YASABKA0SFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhIKCmVuZF9vZmZzZXQYAyABKAQijAEKDlNlYXJjaENvdW50aW5nEg4KBmZpZWxkcxgBIAMoCRITCgtpbnRlcnZhbF9tcxgCIAEoBBIRCglvcmlnaW5fbXMYAyABKAMSEgoKc3RhdGlzdGljcxgEIAMoCRILCgN0b3AYBSABKA0SDgoGdG9wX2J5GAYgASgJEhEKCWFsbG93X2N1dBgHIAEoCCKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCJtChJMaXN0RmllbGRzUmVzcG9uc2USJgoEbGlzdBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuRmllbGRMaXN0Ei8KCHByb2dyZXNzGAIgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hQcm9ncmVzcyKkAQoUTGlzdFBhdHRlcm5zUmVzcG9uc2USKwoIcGF0dGVybnMYASADKAsyGS5taWxsc3RyZWFtLnYxLkxvZ1BhdHRlcm4SLwoIcHJvZ3Jlc3MYAiABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEi4KB3N1bW1hcnkYAyABKAsyHS5taWxsc3RyZWFtLnYxLlBhdHRlcm5TdW1tYXJ5IpEBCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkSJAoEbGluZRgEIAEoCzIWLm1pbGxzdHJlYW0udjEuTG9nTGluZRINCgVuYW5vcxgFIAEoDSLhBQoHTG9nTGluZRISCgpzdHJ1Y3R1cmVkGAEgASgIEhEKBHRpbWUYAiABKAlIAIgBARISCgVsZXZlbBgDIAEoCUgBiAEBEhQKB21lc3NhZ2UYBCABKAlIAogBARITCgZsb2dnZXIYBSABKAlIA4gBARIUCgdzZXJ2aWNlGAYgASgJSASIAQESEQoEaG9zdBgHIAEoCUgFiAEBEhAKA3BpZBgIIAEoA0gGiAEBEhUKCHRyYWNlX2lkGAkgASgJSAeIAQESFAoHc3Bhbl9pZBgKIAEoCUgIiAEBEhYKCWV4Y2VwdGlvbhgLIAEoCUgJiAEBEhIKCm90aGVyX2pzb24YDCABKAkSFwoKcmVxdWVzdF9pZBgNIAEoCUgKiAEBEhsKDnN0YW5kYXJkX2xldmVsGA4gASgJSAuIAQESGwoOZXhjZXB0aW9uX3R5cGUYDyABKAlIDIgBARIeChFleGNlcHRpb25fbWVzc2FnZRgQIAEoCUgNiAEBEhwKD2V4Y2VwdGlvbl9mcmFtZRgRIAEoCUgOiAEBEhcKCmNhdXNlX3R5cGUYEiABKAlID4gBARIaCg1jYXVzZV9tZXNzYWdlGBMgASgJSBCIAQESGAoLY2F1c2VfZnJhbWUYFCABKAlIEYgBAUIHCgVfdGltZUIICgZfbGV2ZWxCCgoIX21lc3NhZ2VCCQoHX2xvZ2dlckIKCghfc2VydmljZUIHCgVfaG9zdEIGCgRfcGlkQgsKCV90cmFjZV9pZEIKCghfc3Bhbl9pZEIMCgpfZXhjZXB0aW9uQg0KC19yZXF1ZXN0X2lkQhEKD19zdGFuZGFyZF9sZXZlbEIRCg9fZXhjZXB0aW9uX3R5cGVCFAoSX2V4Y2VwdGlvbl9tZXNzYWdlQhIKEF9leGNlcHRpb25fZnJhbWVCDQoLX2NhdXNlX3R5cGVCEAoOX2NhdXNlX21lc3NhZ2VCDgoMX2NhdXNlX2ZyYW1lIrsBCgtTZWFyY2hDb3VudBIOCgZ2YWx1ZXMYASADKAkSHAoPYnVja2V0X3N0YXJ0X21zGAIgASgDSACIAQESDQoFY291bnQYAyABKAQSEQoJY29uZGl0aW9uGAQgASgJEhQKDGJ1Y2tldF90b3RhbBgFIAEoBBIyCgpzdGF0aXN0aWNzGAYgAygLMh4ubWlsbHN0cmVhbS52MS5TZWFyY2hTdGF0aXN0aWNCEgoQX2J1Y2tldF9zdGFydF9tcyJ2Cg9TZWFyY2hTdGF0aXN0aWMSEgoFdmFsdWUYASABKAFIAIgBARIVCg1sYXJnZV9pbnRlZ2VyGAIgASgJEhYKDnJlbGF0aXZlX2Vycm9yGAMgASgBEhYKDnNraXBwZWRfdmFsdWVzGAQgASgEQggKBl92YWx1ZSKlAQoJU2VhcmNoQ3V0EhcKD3JldHVybmVkX3NlcmllcxgBIAEoBBIZCgx0b3RhbF9zZXJpZXMYAiABKARIAIgBARIYChByYW5raW5nX2lzX2V4YWN0GAMgASgIEhgKC29taXR0ZWRfbWF4GAQgASgBSAGIAQESDwoHbWVzc2FnZRgFIAEoCUIPCg1fdG90YWxfc2VyaWVzQg4KDF9vbWl0dGVkX21heCLVAwoOU2VhcmNoUHJvZ3Jlc3MSGAoQcGFydGl0aW9uc190b3RhbBgBIAEoDRIXCg9wYXJ0aXRpb25zX2RvbmUYAiABKA0SFgoOYnl0ZXNfc2VhcmNoZWQYAyABKAQSFwoPYnl0ZXNfcmVtYWluaW5nGAQgASgEEhcKCnJlYWNoZWRfbXMYBSABKANIAIgBARIuCghmYWlsdXJlcxgGIAMoCzIcLm1pbGxzdHJlYW0udjEuU2VhcmNoRmFpbHVyZRIRCglmb2xsb3dpbmcYByABKAgSFQoNbGltaXRfcmVhY2hlZBgIIAEoCBIVCghzaW5jZV9tcxgJIAEoA0gBiAEBEhUKCHVudGlsX21zGAogASgDSAKIAQESDQoFaGludHMYCyADKAkSFQoNbmVnYXRlZF9oaW50cxgMIAMoCRIZChF0cmFuc2FjdGlvbl9oaW50cxgNIAMoCRIQCgh3YXJuaW5ncxgOIAMoCRIlCgNjdXQYDyABKAsyGC5taWxsc3RyZWFtLnYxLlNlYXJjaEN1dBIbChNzdXBwb3J0c19zdGF0aXN0aWNzGBAgASgIQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMigAEKDVNlYXJjaEZhaWx1cmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhEKCXBlcm1hbmVudBgFIAEoCDJdCg1TZWFyY2hTZXJ2aWNlEkwKBlNlYXJjaBIcLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVxdWVzdBodLm1pbGxzdHJlYW0udjEuU2VhcmNoUmVzcG9uc2UiA5ACATABQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z", [file_millstream_v1_broker_service, file_millstream_v1_errors, file_millstream_v1_search_fields, file_millstream_v1_search_patterns]);
 
 /**
  * A search.
@@ -274,6 +276,34 @@ export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_search_service, 3);
 
 /**
+ * The state of a listing of fields.
+ *
+ * @generated from message millstream.v1.ListFieldsResponse
+ */
+export type ListFieldsResponse = Message<"millstream.v1.ListFieldsResponse"> & {
+  /**
+   * The whole result. It is set in the last response, and in some earlier ones with `ListFieldsRequest.provisional`.
+   *
+   * @generated from field: millstream.v1.FieldList list = 1;
+   */
+  list?: FieldList;
+
+  /**
+   * The state of the search. Always set.
+   *
+   * @generated from field: millstream.v1.SearchProgress progress = 2;
+   */
+  progress?: SearchProgress;
+};
+
+/**
+ * Describes the message millstream.v1.ListFieldsResponse.
+ * Use `create(ListFieldsResponseSchema)` to create a new message.
+ */
+export const ListFieldsResponseSchema: GenMessage<ListFieldsResponse> = /*@__PURE__*/
+  messageDesc(file_millstream_v1_search_service, 4);
+
+/**
  * The next part of the patterns. A response without a summary only reports progress.
  *
  * @generated from message millstream.v1.ListPatternsResponse
@@ -307,7 +337,7 @@ export type ListPatternsResponse = Message<"millstream.v1.ListPatternsResponse">
  * Use `create(ListPatternsResponseSchema)` to create a new message.
  */
 export const ListPatternsResponseSchema: GenMessage<ListPatternsResponse> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 4);
+  messageDesc(file_millstream_v1_search_service, 5);
 
 /**
  * A record that matches the query.
@@ -358,7 +388,7 @@ export type SearchHit = Message<"millstream.v1.SearchHit"> & {
  * Use `create(SearchHitSchema)` to create a new message.
  */
 export const SearchHitSchema: GenMessage<SearchHit> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 5);
+  messageDesc(file_millstream_v1_search_service, 6);
 
 /**
  * A record as the broker interprets it for queries and counts. The core fields, from `time` to `exception`, are also found under the
@@ -513,7 +543,7 @@ export type LogLine = Message<"millstream.v1.LogLine"> & {
  * Use `create(LogLineSchema)` to create a new message.
  */
 export const LogLineSchema: GenMessage<LogLine> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 6);
+  messageDesc(file_millstream_v1_search_service, 7);
 
 /**
  * The number of hits in one group. Values that `field=value` treats as equal form one group, under their most frequent spelling. A
@@ -573,7 +603,7 @@ export type SearchCount = Message<"millstream.v1.SearchCount"> & {
  * Use `create(SearchCountSchema)` to create a new message.
  */
 export const SearchCountSchema: GenMessage<SearchCount> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 7);
+  messageDesc(file_millstream_v1_search_service, 8);
 
 /**
  * A statistic of one group. A value is a number if a query such as `field>=0` compares it as one. Each distinct element of an array
@@ -617,7 +647,7 @@ export type SearchStatistic = Message<"millstream.v1.SearchStatistic"> & {
  * Use `create(SearchStatisticSchema)` to create a new message.
  */
 export const SearchStatisticSchema: GenMessage<SearchStatistic> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 8);
+  messageDesc(file_millstream_v1_search_service, 9);
 
 /**
  * Describes the series that a count omits. The returned groups are complete: a cut never changes their counts or statistics.
@@ -666,7 +696,7 @@ export type SearchCut = Message<"millstream.v1.SearchCut"> & {
  * Use `create(SearchCutSchema)` to create a new message.
  */
 export const SearchCutSchema: GenMessage<SearchCut> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 9);
+  messageDesc(file_millstream_v1_search_service, 10);
 
 /**
  * How far a search has come.
@@ -796,7 +826,7 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
  * Use `create(SearchProgressSchema)` to create a new message.
  */
 export const SearchProgressSchema: GenMessage<SearchProgress> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 10);
+  messageDesc(file_millstream_v1_search_service, 11);
 
 /**
  * A partition whose hits may be missing.
@@ -845,7 +875,7 @@ export type SearchFailure = Message<"millstream.v1.SearchFailure"> & {
  * Use `create(SearchFailureSchema)` to create a new message.
  */
 export const SearchFailureSchema: GenMessage<SearchFailure> = /*@__PURE__*/
-  messageDesc(file_millstream_v1_search_service, 11);
+  messageDesc(file_millstream_v1_search_service, 12);
 
 /**
  * Finds and counts records. Every broker serves it for all topics.
