@@ -57,6 +57,11 @@ class Delta(Struct, frozen=True):
         return before is not after and before != after
 
     @property
+    def catalog_changed(self) -> bool:
+        """True if an alert rule, a destination or a saved search changed."""
+        return self.previous.catalog.revision != self.image.catalog.revision
+
+    @property
     def empty(self) -> bool:
         """True if nothing changed that nodes act on."""
         return not (
@@ -67,6 +72,7 @@ class Delta(Struct, frozen=True):
             or self.changed_shards
             or self.controller_changed
             or self.security_changed
+            or self.catalog_changed
         )
 
 

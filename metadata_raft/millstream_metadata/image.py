@@ -15,12 +15,22 @@ from zlib import crc32
 from msgspec import Struct, field
 from msgspec.structs import astuple
 
+from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import DefaultRetention
-from millstream_metadata.metadata_version import FIRST_VERSION
+from millstream_metadata.metadata_version import ALERTS_VERSION, FIRST_VERSION, TRANSACTIONS_VERSION
 from millstream_metadata.security.state import SecurityState
 
 OFFSETS_TOPIC = "__consumer_offsets"
 TRANSACTIONS_TOPIC = "__transaction_state"
+ALERT_STATE_TOPIC = "__alert_state"
+ALERT_HISTORY_TOPIC = "__alert_history"
+#: The names of the internal topics, and the metadata version from which each is reserved.
+INTERNAL_TOPICS: Mapping[str, int] = {
+    OFFSETS_TOPIC: FIRST_VERSION,
+    TRANSACTIONS_TOPIC: TRANSACTIONS_VERSION,
+    ALERT_STATE_TOPIC: ALERTS_VERSION,
+    ALERT_HISTORY_TOPIC: ALERTS_VERSION,
+}
 FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
 
@@ -343,6 +353,7 @@ class Image(Struct, frozen=True, dict=True):
     reassignment_bytes_per_s: int = 0
     security: SecurityState = field(default_factory=SecurityState)
     retention: DefaultRetention = field(default_factory=DefaultRetention)
+    catalog: Catalog = field(default_factory=Catalog)
 
     def topic(self, name: str) -> TopicState | None:
         """The topic with a name, None if there is none."""

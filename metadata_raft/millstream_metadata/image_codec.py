@@ -11,6 +11,7 @@ from typing import Any
 from google.protobuf.message import DecodeError
 from msgspec.structs import asdict, force_setattr, replace
 
+from millstream_metadata.catalog import Catalog
 from millstream_metadata.default_retention import (
     DefaultRetention,
     report_of,
@@ -76,8 +77,10 @@ def encode_image(image: Image) -> bytes:
         retention_reports=[
             report_record(*item) for item in sorted(image.retention.reports.items())
         ],
+        catalog=image.catalog.snapshot() if image.catalog.revision else None,
     )
-    pieces = [_MARKER if image.metadata_version > FIRST_VERSION else b"", head.SerializeToString()]
+    marker = _MARKER if image.metadata_version > FIRST_VERSION else b""
+    pieces = [marker, head.SerializeToString(deterministic=True)]
     for topic_id in sorted(image.topics):
         _append_field(pieces, _SNAPSHOT_TOPIC, image.topics[topic_id].encoded)
     return b"".join(pieces)
@@ -112,6 +115,7 @@ def decode_image(data: bytes) -> Image:
             settings_of(snapshot.remembered_retention),
             {record.node_id: report_of(record) for record in snapshot.retention_reports},
         ),
+        catalog=Catalog().changed(snapshot.catalog),
     )
     if len(image.topics) != len(snapshot.topics) or len(image.topic_ids) != len(image.topics):
         raise CorruptImageError("two topics have the same id or name")

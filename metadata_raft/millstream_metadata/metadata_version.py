@@ -14,6 +14,8 @@ decreases. ``decisions/version.py`` decides when the controller raises it.
   and pending offsets in ``__consumer_offsets``.
 - Version 6 (release 0.4.0) adds the default retention that the cluster remembers, search
   cursors that order the lines of one millisecond by their own times, and sealed segments.
+- Version 7 (release 0.4.0) adds alert rules, their destinations and saved searches, with the
+  command ``ChangeCatalog`` and the topics ``__alert_state`` and ``__alert_history``.
 """
 
 from collections.abc import Mapping
@@ -36,8 +38,10 @@ RETENTION_VERSION = 6
 FINE_ORDER_VERSION = 6
 #: The version from which brokers seal segments, which older releases cannot read.
 SEALING_VERSION = 6
+#: The version that stores alert rules, their destinations and saved searches.
+ALERTS_VERSION = 7
 #: The highest version that this software supports.
-LATEST_VERSION = 6
+LATEST_VERSION = 7
 
 #: The metadata version that introduced each field of ``MetadataCommand.kind``.
 COMMAND_VERSIONS: Mapping[str, int] = {
@@ -68,6 +72,7 @@ COMMAND_VERSIONS: Mapping[str, int] = {
     "set_node_listeners": LISTENERS_VERSION,
     "report_retention": RETENTION_VERSION,
     "confirm_retention": RETENTION_VERSION,
+    "change_catalog": ALERTS_VERSION,
 }
 
 

@@ -180,6 +180,12 @@ def _change_security(builder: ImageBuilder, command: pb.ChangeSecurity) -> None:
     builder.security = changed(builder.security, command)
 
 
+def _change_catalog(builder: ImageBuilder, command: pb.ChangeCatalog) -> None:
+    if command.revision != builder.catalog.revision + 1:
+        raise ServiceError(Reason.VERSION_CONFLICT, "the catalog has changed since the decision")
+    builder.catalog = builder.catalog.changed(command)
+
+
 def _report_retention(builder: ImageBuilder, command: pb.RetentionReport) -> None:
     builder.retention = builder.retention.with_report(command.node_id, report_of(command))
     builder.settle_retention()
@@ -217,6 +223,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "change_security": _change_security,
     "report_retention": _report_retention,
     "confirm_retention": _confirm_retention,
+    "change_catalog": _change_catalog,
 }
 
 

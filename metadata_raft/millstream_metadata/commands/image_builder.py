@@ -46,6 +46,7 @@ class ImageBuilder:
         self.shards = base.shards
         self.security = base.security
         self.retention = base.retention
+        self.catalog = base.catalog
         # Number that the last command assigned, such as a producer id.
         self.number = 0
         self._nodes = dict(base.nodes)
@@ -217,6 +218,7 @@ class ImageBuilder:
             shards=self.shards,
             security=self.security,
             retention=self.retention,
+            catalog=self.catalog,
             reassignment_bytes_per_s=self.reassignment_bytes_per_s,
             sessions=base.sessions if self._sessions is None else self._sessions,
         )

@@ -110,6 +110,14 @@ def _alter_security(
     return Decision(pb.ExecuteResponse(), (command,))
 
 
+def _alter_catalog(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
+    if body.change.revision != image.catalog.revision + 1:
+        return Decision(pb.ExecuteResponse(stale_catalog=True))
+    creations = topics.alert_topics(image, topic_id, defaults) if body.change.rules else []
+    command = command_pb.MetadataCommand(change_catalog=body.change)
+    return Decision(pb.ExecuteResponse(), (*creations, command))
+
+
 def _confirm_retention(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
@@ -146,4 +154,5 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "report_damaged_logs": in_sync.report_damaged_logs,
     "alter_security": _alter_security,
     "confirm_retention": _confirm_retention,
+    "alter_catalog": _alter_catalog,
 }

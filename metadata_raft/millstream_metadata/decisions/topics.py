@@ -16,13 +16,16 @@ from typing import Any
 
 from millstream_metadata.decisions.decision import ClusterDefaults, Decision
 from millstream_metadata.image import (
+    ALERT_HISTORY_TOPIC,
+    ALERT_STATE_TOPIC,
     FLUSH_FSYNC,
+    INTERNAL_TOPICS,
     OFFSETS_TOPIC,
     TRANSACTIONS_TOPIC,
     Image,
     TopicState,
 )
-from millstream_metadata.metadata_version import TRANSACTIONS_VERSION, check_transactions_allowed
+from millstream_metadata.metadata_version import check_transactions_allowed
 from millstream_metadata.partitions.placement import (
     broker_loads,
     check_takes_replicas,
@@ -41,6 +44,15 @@ OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "
 # The decision about a transaction and its offsets must survive a power failure, whatever the
 # cluster's default is.
 _SYNCED = {"flush.mode": FLUSH_FSYNC}
+_ALERT_TOPIC_CONFIGS = {
+    ALERT_STATE_TOPIC: {**OFFSETS_TOPIC_CONFIGS, **_SYNCED},
+    ALERT_HISTORY_TOPIC: {
+        "cleanup.policy": "delete",
+        "retention.ms": str(30 * 86_400_000),
+        "retention.bytes": str(256 * 1024 * 1024),
+        **_SYNCED,
+    },
+}
 
 # The replicas that a client chose for each new partition. None means that they are placed by load
 # and rack.
@@ -172,11 +184,7 @@ def ensure_transactions_topic(
     if image.transaction_shards:
         return Decision(pb.ExecuteResponse())
     if TRANSACTIONS_TOPIC in image.topic_ids:
-        raise ServiceError(
-            Reason.UNSUPPORTED,
-            f"transactions need the name {TRANSACTIONS_TOPIC}, which an ordinary topic has: "
-            "copy that topic's records if you need them, and delete it",
-        )
+        raise _name_in_use("transactions", TRANSACTIONS_TOPIC)
     offsets = image.topic(OFFSETS_TOPIC)
     if offsets is None:
         raise ServiceError(Reason.COORDINATOR_LOADING, f"{OFFSETS_TOPIC} must be created first")
@@ -186,6 +194,28 @@ def ensure_transactions_topic(
         return creation
     syncing = _config_change(offsets, {**offsets.configs, **_SYNCED}, defaults)
     return Decision(creation.reply, (*creation.commands, syncing))
+
+
+def alert_topics(
+    image: Image, random_id: bytes, defaults: ClusterDefaults
+) -> list[command_pb.MetadataCommand]:
+    """Return the commands that create the internal topics of alerts, unless they exist."""
+    commands: list[command_pb.MetadataCommand] = []
+    for number, (name, configs) in enumerate(_ALERT_TOPIC_CONFIGS.items()):
+        if (topic := image.topic(name)) is None:
+            topic_id = bytes([random_id[0] ^ number]) + random_id[1:]
+            commands += _internal_topic(image, name, topic_id, 1, configs, defaults).commands
+        elif not topic.internal:
+            raise _name_in_use("alerts", name)
+    return commands
+
+
+def _name_in_use(feature: str, name: str) -> ServiceError:
+    return ServiceError(
+        Reason.UNSUPPORTED,
+        f"{feature} need the name {name}, which an ordinary topic has: "
+        "copy that topic's records if you need them, and delete it",
+    )
 
 
 def _internal_topic(
@@ -204,8 +234,7 @@ def _internal_topic(
 
 
 def _refuse_reserved(image: Image, name: str) -> None:
-    has_transactions = image.metadata_version >= TRANSACTIONS_VERSION
-    if name == OFFSETS_TOPIC or (name == TRANSACTIONS_TOPIC and has_transactions):
+    if name in INTERNAL_TOPICS and image.metadata_version >= INTERNAL_TOPICS[name]:
         raise ServiceError(Reason.INTERNAL_TOPIC, f"{name} is internal and is created on first use")
 
 

@@ -3,10 +3,10 @@
 A snapshot stores the state as the command that builds it from an empty state.
 """
 
-from collections.abc import Mapping, Sequence, Sized
-from typing import TypeVar
+from collections.abc import Sized
 
 from millstream.v1 import security_service_pb2 as public
+from millstream_metadata.mappings import updated
 from millstream_metadata.security.state import (
     Acl,
     QuotaEntity,
@@ -20,9 +20,6 @@ from millstream_protocol.v1 import metadata_command_pb2 as pb
 #: The limit for each kind of item. Every node holds all items in memory.
 ITEMS_MAX = 10_000
 
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
-
 
 def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
     """Return the state after a change. Raises ServiceError if it has too many items."""
@@ -30,7 +27,7 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
     if change.acls or change.removed_acls:
         acls = acls.difference(map(acl_of, change.removed_acls)).union(map(acl_of, change.acls))
     after = SecurityState(
-        _updated(
+        updated(
             state.credentials,
             [
                 (removed_credential.user, removed_credential.mechanism)
@@ -41,13 +38,13 @@ def changed(state: SecurityState, change: pb.ChangeSecurity) -> SecurityState:
                 for credential in change.credentials
             },
         ),
-        _updated(
+        updated(
             state.tokens,
             change.removed_token_ids,
             {token.token.token_id: _token_of(token) for token in change.tokens},
         ),
         acls,
-        _updated(
+        updated(
             state.quotas,
             [
                 (entity_of(removed_quota.entity), removed_quota.key)
@@ -153,18 +150,6 @@ def _token_of(record: pb.TokenRecord) -> Token:
         token.expires_at_ms,
         record.secret_hash,
     )
-
-
-def _updated(
-    items: Mapping[_Key, _Value], removed: Sequence[_Key], added: Mapping[_Key, _Value]
-) -> Mapping[_Key, _Value]:
-    if not removed and not added:
-        return items
-    result = dict(items)
-    for key in removed:
-        result.pop(key, None)
-    result.update(added)
-    return result
 
 
 def _check_count(kind: str, items: Sized) -> None:

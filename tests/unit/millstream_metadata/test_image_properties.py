@@ -117,6 +117,11 @@ COMMANDS = {
         pb.ChangeReassignmentThrottle, bytes_per_s=st.integers(0, 3)
     ),
     "change_security": built(pb.ChangeSecurity, acls=ACLS, removed_acls=ACLS),
+    "change_catalog": built(
+        pb.ChangeCatalog,
+        revision=st.integers(0, 2),
+        rules=st.just([{"rule": {"name": "errors", "labels": {"a": "1", "b": "2"}}}]),
+    ),
     "raise_metadata_version": built(
         pb.RaiseMetadataVersion,
         version=st.integers(0, 4),

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from millstream.v1 import monitoring_service_pb2 as pb
-from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC
+from millstream_metadata.image import INTERNAL_TOPICS
 from millstream_server.broker.replicas.counters import TopicCounters
 
 _SAMPLE_MS = 5_000
@@ -96,7 +96,7 @@ class TrafficHistory:
             for topic, now in counts.items()
             if now != (before := self._sampled.get(topic, _NOTHING))
         }
-        internal = [self._topics.get(name) for name in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)]
+        internal = [self._topics.get(name) for name in INTERNAL_TOPICS]
         total = _sum(added for topic, added in topics.items() if topic not in internal)
         return _Interval(self._sampled_ms, topics, total)
 

@@ -11,7 +11,7 @@ import structlog
 from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta
-from millstream_metadata.image import OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Image
+from millstream_metadata.image import INTERNAL_TOPICS, Image
 from millstream_metadata.topics.topic_name import check_topic_name
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
@@ -192,7 +192,7 @@ class Discovery:
             for name, code in errors.items()
             if create
             and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            and name not in (OFFSETS_TOPIC, TRANSACTIONS_TOPIC)
+            and name not in INTERNAL_TOPICS
         ]
         logs: list[str] = []
         others: list[str] = []

@@ -1,0 +1,63 @@
+"""The catalog: the alert rules, their destinations and the saved searches of a cluster.
+
+A snapshot stores the catalog as the command that builds it from an empty one.
+"""
+
+from collections.abc import Mapping
+from copy import deepcopy
+
+from msgspec import Struct, field
+
+from millstream.v1 import alert_service_pb2 as public
+from millstream.v1.saved_search_service_pb2 import SavedSearch
+from millstream_metadata.mappings import updated
+from millstream_protocol.v1 import metadata_command_pb2 as pb
+
+
+class Destination(Struct, frozen=True):
+    """A receiver of notifications. Its representation omits the URL, which is a secret."""
+
+    name: str
+    kind: "public.AlertDestinationKind.ValueType"
+    url: str
+
+    def __repr__(self) -> str:
+        return f"Destination({self.name!r})"
+
+
+class Catalog(Struct, frozen=True):
+    """The items by name. Images share the messages, so they must never be modified."""
+
+    #: The number of changes so far.
+    revision: int = 0
+    rules: Mapping[str, pb.AlertRuleRecord] = field(default_factory=dict)
+    destinations: Mapping[str, Destination] = field(default_factory=dict)
+    searches: Mapping[str, SavedSearch] = field(default_factory=dict)
+
+    def changed(self, change: pb.ChangeCatalog) -> "Catalog":
+        """Return the catalog after a change."""
+        # A submessage keeps its whole parent in memory, which may be a snapshot.
+        rules = {record.rule.name: deepcopy(record) for record in change.rules}
+        searches = {search.name: deepcopy(search) for search in change.searches}
+        destinations = {
+            added.name: Destination(added.name, added.kind, added.url)
+            for added in change.destinations
+        }
+        return Catalog(
+            change.revision,
+            updated(self.rules, change.removed_rules, rules),
+            updated(self.destinations, change.removed_destinations, destinations),
+            updated(self.searches, change.removed_searches, searches),
+        )
+
+    def snapshot(self) -> pb.ChangeCatalog:
+        """Return the change that builds this catalog. Equal catalogs give equal messages."""
+        return pb.ChangeCatalog(
+            revision=self.revision,
+            rules=[self.rules[name] for name in sorted(self.rules)],
+            destinations=[
+                public.AlertDestination(name=name, kind=destination.kind, url=destination.url)
+                for name, destination in sorted(self.destinations.items())
+            ],
+            searches=[self.searches[name] for name in sorted(self.searches)],
+        )
