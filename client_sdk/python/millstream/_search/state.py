@@ -1,6 +1,9 @@
 """Joins the responses of a search's calls into one result. This module does no I/O."""
 
 from dataclasses import replace
+from typing import Any
+
+from google.protobuf.message import Message
 
 from millstream._client.offsets import TopicPartition
 from millstream._errors import IncompleteSearchError
@@ -24,6 +27,12 @@ _FAILURES_NAMED_MAX = 3
 class SearchState:
     """The responses that a search has received so far, and the request that continues it."""
 
+    #: The method of ``SearchService``, and the class of its responses.
+    method = "Search"
+    response_type: Any = pb.SearchResponse
+    #: Follows the address of a broker that lacks the method.
+    unsupported = "cannot search: searching requires a broker of version 0.3.0 or later"
+
     def __init__(self, request: pb.SearchRequest, *, allow_partial: bool) -> None:
         self._request = request
         self._allow_partial = allow_partial
@@ -42,7 +51,7 @@ class SearchState:
         """The cursor after the last response."""
         return self._request.cursor or None
 
-    def begin_call(self) -> pb.SearchRequest:
+    def begin_call(self) -> Message:
         """Return the request for the next call. Counts have no cursor, so they start again."""
         self.counts = []
         if self._request.cursor:

@@ -27,7 +27,6 @@ from millstream._search.state import SearchState
 from millstream.v1 import search_service_pb2 as pb
 
 _log = get_logger("millstream.reach")
-_PATH = "/millstream.v1.SearchService/Search"
 # A broker responds every 5 s, but at the start it may wait for about 12 s for a partition's leader.
 _SILENCE_S = 20.0
 _NO_DEADLINE_MS = 1 << 62
@@ -109,7 +108,7 @@ class SearchStream:
             backoff=client.backoff(),
         )
 
-    async def _read_once(self) -> pb.SearchResponse | None:
+    async def _read_once(self) -> Any:
         client = self._client
         client.check_usable()
         if self._call is None or self._is_fenced:
@@ -118,7 +117,7 @@ class SearchStream:
         overdue = loop.call_later(OVERDUE_MS / 1000, client.watch.response_overdue)
         try:
             async with asyncio.timeout(_SILENCE_S) as self._silence:
-                response: pb.SearchResponse = await self._call.read()
+                response = await self._call.read()
         except grpc.RpcError as error:
             raise client.reachability.error(self._address, error) from None
         except TimeoutError:
@@ -126,7 +125,7 @@ class SearchStream:
         finally:
             self._silence = None
             overdue.cancel()
-        if isinstance(response, pb.SearchResponse):
+        if isinstance(response, self.state.response_type):
             return response
         if self.state.follows:
             raise UnavailableError(f"{self._address} closed the search")
@@ -136,12 +135,13 @@ class SearchStream:
         self._cancel()
         self._address, self._is_fenced = self._addresses.current(), False
         self._call_has_responded = False
+        request = self.state.begin_call()
         multicallable: Any = self._client.channel(self._address).unary_stream(
-            _PATH,
-            request_serializer=pb.SearchRequest.SerializeToString,
-            response_deserializer=pb.SearchResponse.FromString,
+            f"/millstream.v1.SearchService/{self.state.method}",
+            request_serializer=type(request).SerializeToString,
+            response_deserializer=self.state.response_type.FromString,
         )
-        self._call = multicallable(self.state.begin_call())
+        self._call = multicallable(request)
 
     def _cancel(self) -> None:
         if self._call is not None:
@@ -164,10 +164,7 @@ class SearchStream:
         if isinstance(error, InvalidRequestError) and "position" in error.details:
             return QuerySyntaxError(error.message, details=error.details)
         if isinstance(error, UnsupportedError):
-            return self._unsupported_error(
-                "cannot search: searching requires a broker of version 0.3.0 or later "
-                f"({error.message})"
-            )
+            return self._unsupported_error(f"{self.state.unsupported} ({error.message})")
         # Version 0.3.0 takes the name for a topic, which is either missing or forbidden.
         if _LOG_TOPICS in (error.details.get("topic"), error.details.get("resource")):
             return self._unsupported_error(

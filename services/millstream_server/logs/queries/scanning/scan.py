@@ -169,9 +169,12 @@ class _Scan:
         since_ms, until_ms = self._times_ms.start, self._times_ms.stop
         excludes = self._prefilter.excludes
         examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
+        trusts_columns = block.is_decided and not isinstance(results, Hits)
         for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
             if not since_ms <= sort_ms < until_ms:
                 continue
+            if trusts_columns and query is not None and not probes.pending:
+                query, needs_lines = None, results.needs_lines
             line = Line(topic, *fields[2:]) if needs_lines and not excludes(fields) else None
             if line is not None and line.is_too_deep:
                 self._response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE

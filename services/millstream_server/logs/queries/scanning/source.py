@@ -43,6 +43,8 @@ class Block(NamedTuple):
     candidates: Iterator[Candidate]
     #: Counts the hits that are not candidates, among the offsets that the scan has reached.
     count_others: Callable[[range], Groups] | None = None
+    #: The columns show that all candidates match the query.
+    is_decided: bool = False
 
 
 # Returns None if the block has no hits after all. Raises ValueError if it cannot be decoded.

@@ -124,7 +124,8 @@ class SealedSource:
             wanted &= possible
             is_decided = not (wanted & ~certain).any()
         needles = None if is_decided else prefilter
-        return Block(len(wanted), rows.candidates(wanted, needles, backwards=selection.backwards))
+        candidates = rows.candidates(wanted, needles, backwards=selection.backwards)
+        return Block(len(wanted), candidates, is_decided=is_decided)
 
     def _partly_counted(self, number: int, selection: Selection) -> Block:
         rows, count = self._rows(number), selection.counting

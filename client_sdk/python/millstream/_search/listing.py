@@ -1,0 +1,62 @@
+"""Runs the calls that summarize the lines of a search, such as ``ListFields``."""
+
+from collections.abc import Callable
+from contextlib import aclosing
+from typing import Any
+
+from google.protobuf.message import Message
+
+from millstream._client.async_client import AsyncClient
+from millstream._client.config import ClientConfig
+from millstream._client.options import ClientOptions
+from millstream._search.async_search import AsyncSearch
+from millstream._search.results import SearchPage, SearchProgress
+from millstream._search.state import SearchState
+from millstream._search.stream import SearchStream
+from millstream._search.sync_search import Search
+from millstream.v1 import search_service_pb2 as pb
+
+OnProgress = Callable[[SearchProgress], object] | None
+
+
+class Listing(SearchState):
+    """One listing. It has no cursor, so it starts again if its broker fails."""
+
+    def __init__(self, request: Message, *, allow_partial: bool) -> None:
+        super().__init__(pb.SearchRequest(), allow_partial=allow_partial)
+        self._listing_request = request
+        self._responses: list[Any] = []
+        self.method = type(request).__name__.removesuffix("Request")
+        self.response_type = getattr(pb, f"{self.method}Response")
+        things = self.method.removeprefix("List").lower()
+        self.unsupported = f"cannot list {things}, which requires a broker newer than version 0.3.0"
+
+    def begin_call(self) -> Message:
+        """Return the request, and forget the responses of a call that failed."""
+        self._responses = []
+        return self._listing_request
+
+    def take(self, response: Any) -> SearchPage:
+        """Record a response, and return its progress as a page."""
+        if any(field.name != "progress" for field, _ in response.ListFields()):
+            self._responses.append(response)
+        return super().take(pb.SearchResponse(progress=response.progress))
+
+    def run(self, on_progress: OnProgress, settings: ClientOptions) -> list[Any]:
+        """Return the responses that have more than progress. Raises MillstreamError."""
+        with Search(self._stream(settings)) as search:
+            for page in search.pages():
+                if on_progress is not None:
+                    on_progress(page.progress)
+        return self._responses
+
+    async def run_async(self, on_progress: OnProgress, settings: ClientOptions) -> list[Any]:
+        """Like ``run``, but for asyncio."""
+        async with aclosing(AsyncSearch(self._stream(settings)).pages()) as pages:
+            async for page in pages:
+                if on_progress is not None:
+                    on_progress(page.progress)
+        return self._responses
+
+    def _stream(self, settings: ClientOptions) -> SearchStream:
+        return SearchStream(AsyncClient(ClientConfig.resolve(**settings)), self)
