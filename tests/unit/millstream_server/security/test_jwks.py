@@ -148,7 +148,7 @@ def test_https_verifies_the_ca_and_the_host(tmp_path, host, is_trusted):
             assert read_jwks(config, 60) == provider.body
             assert provider.requests == ["/keys?app=1"]
         else:
-            with pytest.raises(ssl.SSLCertVerificationError):
+            with pytest.raises(OSError, match="the TLS certificate is not trusted"):
                 read_jwks(config, 60)
 
 

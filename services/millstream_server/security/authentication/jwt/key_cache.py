@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import structlog
 
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.network.http_client import tls_context
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.security.authentication.jwt.keys import (
     Key,
@@ -15,7 +16,7 @@ from millstream_server.security.authentication.jwt.keys import (
     KeySet,
     parse_jwks,
 )
-from millstream_server.security.authentication.jwt.source import read_jwks, tls_context
+from millstream_server.security.authentication.jwt.source import read_jwks
 from millstream_server.security.config import JwtConfig
 
 _log = structlog.get_logger()
@@ -134,7 +135,7 @@ class KeyCache:
                 if not self._keys:
                     raise ValueError("; ".join(["it has no usable public key", *self._skipped]))
             elif config.jwks_ca_file:
-                tls_context(config)
+                tls_context(config.jwks_ca_file)
         except (OSError, ValueError) as error:
             setting = "jwt.jwks.file" if config.jwks_file else "jwt.jwks.ca.file"
             path = config.jwks_file or config.jwks_ca_file

@@ -1,75 +1,37 @@
-"""Reads the JWKS from its file or URL. The functions block, and raise OSError or ValueError."""
+"""Reads the JWKS from its file or URL."""
 
-import socket
-import ssl
-import threading
-from contextlib import closing, suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import BinaryIO
-from urllib.parse import urlsplit, urlunsplit
 
-from millstream.transport.tls_context import new_context
+from millstream_server.runtime.network import http_client
 from millstream_server.security.config import JwtConfig
 
 BYTES_MAX = 1024 * 1024
-_HEADERS = {"Accept": "application/jwk-set+json, application/json", "User-Agent": "millstream"}
 
 
 def read_jwks(config: JwtConfig, timeout_s: float) -> bytes:
-    """Return the content of the JWKS. ``timeout_s`` applies to connecting and to the response."""
+    """Return the content of the JWKS. Blocks, and raises OSError or ValueError."""
     if config.jwks_file:
         with open(config.jwks_file, "rb") as file:
-            return _read(file)
-    url = urlsplit(config.jwks_url)
-    connection = (
-        HTTPSConnection(url.netloc, timeout=timeout_s, context=tls_context(config))
-        if url.scheme == "https"
-        else HTTPConnection(url.netloc, timeout=timeout_s)
-    )
-    with closing(connection):
-        connection.connect()
-        # The socket's timeout applies to each read, so it does not stop a slow stream of bytes.
-        watchdog = threading.Timer(timeout_s, _interrupt, (connection.sock,))
-        watchdog.start()
-        try:
-            return _get(connection, urlunsplit(("", "", url.path or "/", url.query, "")))
-        except HTTPException as error:
-            raise ValueError(f"the HTTP response is invalid ({type(error).__name__})") from None
-        finally:
-            watchdog.cancel()
-            watchdog.join()
-
-
-def tls_context(config: JwtConfig) -> ssl.SSLContext:
-    """Return a context that verifies the provider's certificate and host name."""
-    context = new_context(ssl.PROTOCOL_TLS_CLIENT)
-    if config.jwks_ca_file:
-        context.load_verify_locations(config.jwks_ca_file)
+            content = file.read(BYTES_MAX + 1)
     else:
-        context.load_default_certs()
-    return context
-
-
-def _get(connection: HTTPConnection, target: str) -> bytes:
-    """Redirects are not followed, so the provider cannot make the node read a file or call another
-    server (CVE-2025-27817)."""
-    connection.request("GET", target, headers=_HEADERS)
-    with connection.getresponse() as response:
-        if response.status != HTTPStatus.OK:
-            hint = ", and redirects are not followed" if response.getheader("Location") else ""
-            raise ValueError(f"the HTTP status is {response.status}{hint}")
-        return _read(response)
-
-
-def _read(stream: BinaryIO | HTTPResponse) -> bytes:
-    data = stream.read(BYTES_MAX + 1)
-    if len(data) > BYTES_MAX:
+        content = _download(config, timeout_s)
+    if len(content) > BYTES_MAX:
         raise ValueError(f"the content has more than {BYTES_MAX} bytes")
-    return data
+    return content
 
 
-def _interrupt(connected: socket.socket) -> None:
-    with suppress(OSError):
-        # SSLSocket's own method would also discard the TLS state that the reading thread uses.
-        socket.socket.shutdown(connected, socket.SHUT_RDWR)
+def _download(config: JwtConfig, timeout_s: float) -> bytes:
+    response = http_client.request(
+        "GET",
+        config.jwks_url,
+        {"Accept": "application/jwk-set+json, application/json"},
+        tls=lambda: http_client.tls_context(config.jwks_ca_file),
+        timeout_s=timeout_s,
+        read_bytes=BYTES_MAX + 1,
+        # Setting a proxy for notifications must not break the logins of an internal provider.
+        use_proxy=False,
+    )
+    if response.status != HTTPStatus.OK:
+        hint = ", and redirects are not followed" if "Location" in response.headers else ""
+        raise ValueError(f"the HTTP status is {response.status}{hint}")
+    return response.body

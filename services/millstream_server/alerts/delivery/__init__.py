@@ -1,0 +1,1 @@
+"""Sends notifications to webhooks, chat services and Alertmanager."""

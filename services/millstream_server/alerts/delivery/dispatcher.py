@@ -1,0 +1,168 @@
+"""Delivers notifications in the background, with one task for each destination."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from random import Random
+
+import msgspec
+import structlog
+
+from millstream_server.alerts.delivery.failures import Failure
+from millstream_server.alerts.delivery.notification import Destination, Notification
+from millstream_server.alerts.delivery.outbox import DeliveryStatus, Outbox, Outcome
+from millstream_server.alerts.delivery.refreshes import Refreshes
+from millstream_server.alerts.delivery.sender import Sender
+from millstream_server.cluster.session.backoff import Backoff
+from millstream_server.runtime.system.interfaces import Clock
+
+_log = structlog.get_logger()
+_BACKOFF_MS = 1000, 30_000
+#: How often a task checks whether a retry is due, and whether its destination has changed.
+_POLL_S = 0.5
+_CONCURRENT_REQUESTS_MAX = 4
+_ALERTS_PER_REQUEST_MAX = 64
+
+
+class _Queue(msgspec.Struct):
+    outbox: Outbox
+    refreshes: Refreshes = msgspec.field(default_factory=Refreshes)
+    has_work: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    logged_reason: str = ""
+
+
+class Dispatcher:
+    """The deliveries of one evaluator's term. Runs on the event loop."""
+
+    def __init__(
+        self,
+        destination_of: Callable[[str], Destination | None],
+        on_outcome: Callable[[Outcome], None],
+        clock: Clock,
+        random: Random,
+        ca_file: str = "",
+        is_leader: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """Nothing is sent while ``is_leader`` is false, so that a node that was frozen or isolated
+        does not retry a firing after its successor has sent the resolution."""
+        self._is_leader = is_leader
+        self._destination_of = destination_of
+        self._on_outcome = on_outcome
+        self._clock = clock
+        self._random = random
+        self._sender = Sender(ca_file)
+        self._queues: dict[str, _Queue] = {}
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+
+    def send(self, destination: str, notification: Notification) -> None:
+        """Queue a notification, unless its id is already queued."""
+        queue, now_ms = self._queue_of(destination), self._clock.monotonic_ms()
+        if self._is_alertmanager(destination):
+            queue.refreshes.note(notification, now_ms)
+        self._report(queue.outbox.add(notification, now_ms))
+        queue.has_work.set()
+
+    def refresh(self, firing: Iterable[tuple[str, Notification]]) -> None:
+        """Keep Alertmanagers up to date, given all firing alerts and their destinations.
+
+        Call this after each fenced write. With a timer instead, a deposed evaluator would fire
+        the alerts that its successor has resolved."""
+        alerts: dict[str, list[Notification]] = defaultdict(list)
+        for name, notification in firing:
+            alerts[name].append(notification)
+        now_ms = self._clock.monotonic_ms()
+        for name in filter(self._is_alertmanager, alerts.keys() | self._queues.keys()):
+            queue = self._queue_of(name)
+            queue.refreshes.plan(alerts[name], queue.outbox.pending_alerts(), now_ms)
+            queue.has_work.set()
+
+    def statuses(self) -> list[DeliveryStatus]:
+        """Return the status of each destination that has been used."""
+        times = self._clock.monotonic_ms(), self._clock.wall_ms()
+        return [self._queues[name].outbox.status(*times) for name in sorted(self._queues)]
+
+    async def close(self) -> None:
+        """Stop without further outcomes. The next evaluator sends the pending notifications."""
+        for task in self._tasks.values():
+            task.cancel()
+        await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+
+    def _is_alertmanager(self, name: str) -> bool:
+        destination = self._destination_of(name)
+        return destination is not None and destination.kind == "alertmanager"
+
+    def _queue_of(self, name: str) -> _Queue:
+        if name not in self._queues:
+            self._queues[name] = _Queue(Outbox(name, Backoff(*_BACKOFF_MS, self._random)))
+            self._tasks[name] = asyncio.create_task(self._serve(name), name="alert-delivery")
+        return self._queues[name]
+
+    async def _serve(self, name: str) -> None:
+        queue, previous = self._queues[name], None
+        while (destination := self._destination_of(name)) is not None:
+            if destination != previous:
+                previous = destination
+                queue.outbox.retry_now()
+            queue.has_work.clear()
+            if not self._is_leader() or not (
+                await self._send(destination, queue) or await self._refresh(destination, queue)
+            ):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(_POLL_S):
+                        await queue.has_work.wait()
+        del self._queues[name], self._tasks[name]
+        now_ms = self._clock.monotonic_ms()
+        self._report(queue.outbox.drop_all("the destination was deleted", now_ms))
+
+    async def _send(self, destination: Destination, queue: _Queue) -> bool:
+        """Send the next notifications. Returns False if none is due."""
+
+        async def attempt(batch: list[Notification]) -> None:
+            failure = await self._post(destination, queue, batch)
+            for sent in batch:
+                self._report(queue.outbox.finish(sent.id, failure, self._clock.monotonic_ms()))
+
+        is_batched = destination.kind == "alertmanager"
+        count_max = _ALERTS_PER_REQUEST_MAX if is_batched else _CONCURRENT_REQUESTS_MAX
+        if due := queue.outbox.take(count_max, self._clock.monotonic_ms()):
+            batches = [due] if is_batched else [[notification] for notification in due]
+            await asyncio.gather(*map(attempt, batches))
+        return bool(due)
+
+    async def _refresh(self, destination: Destination, queue: _Queue) -> bool:
+        """Send the next refreshes. Returns False if none is due."""
+        now_ms = self._clock.monotonic_ms()
+        if destination.kind != "alertmanager" or queue.refreshes.is_unneeded:
+            queue.outbox.finish_refresh(None, now_ms)
+            return False
+        if queue.outbox.is_throttled(now_ms):
+            return False
+        if due := queue.refreshes.take(_ALERTS_PER_REQUEST_MAX):
+            failure = await self._post(destination, queue, due)
+            queue.outbox.finish_refresh(failure, self._clock.monotonic_ms())
+        return bool(due)
+
+    async def _post(
+        self, destination: Destination, queue: _Queue, batch: list[Notification]
+    ) -> Failure | None:
+        failure = await self._sender.post(destination, batch, self._clock.wall_ms())
+        reason = failure.reason if failure else ""
+        if reason != queue.logged_reason:
+            queue.logged_reason = reason
+            if reason:
+                _log.warning("alert delivery failed", destination=destination.name, reason=reason)
+            else:
+                _log.info("alert delivery recovered", destination=destination.name)
+        return failure
+
+    def _report(self, outcomes: list[Outcome]) -> None:
+        for outcome in outcomes:
+            if outcome.error:
+                _log.error(
+                    "notification dropped",
+                    destination=outcome.destination,
+                    rule=outcome.notification.rule,
+                    reason=outcome.error,
+                )
+            self._on_outcome(outcome)

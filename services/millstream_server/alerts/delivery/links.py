@@ -1,0 +1,30 @@
+"""Links from a notification to the console."""
+
+from collections.abc import Sequence
+from urllib.parse import quote
+
+from millstream_server.alerts.delivery.payloads.text import iso_time
+
+
+def search_link(
+    console_url: str, topics: Sequence[str], query: str, since_ms: int, until_ms: int | None
+) -> str:
+    """Return the URL that opens a search."""
+    parameters = {
+        "topics": ",".join(topics),
+        "q": query,
+        "since": iso_time(since_ms),
+        "until": "" if until_ms is None else iso_time(until_ms),
+    }
+    pairs = (f"{name}={_encode(value)}" for name, value in parameters.items() if value)
+    return f"{console_url.rstrip('/')}/#/logs?{'&'.join(pairs)}"
+
+
+def rule_link(console_url: str, rule: str) -> str:
+    """Return the URL of a rule's page."""
+    return f"{console_url.rstrip('/')}/#/alerts/{_encode(rule)}"
+
+
+def _encode(text: str) -> str:
+    """A query can contain a group's values, so no character of any markup stays unencoded."""
+    return quote(text, safe="", errors="replace").replace("~", "%7E").replace("_", "%5F")

@@ -1,0 +1,64 @@
+"""A notification and its destination, independent of the destination's format."""
+
+import hashlib
+from typing import Literal
+
+import msgspec
+
+SAMPLES_MAX = 3
+
+
+class Destination(msgspec.Struct, frozen=True, kw_only=True):
+    """A receiver of notifications. Its URL is a secret."""
+
+    name: str
+    kind: Literal["webhook", "slack", "alertmanager"]
+    url: str
+
+    def __repr__(self) -> str:
+        return f"Destination(name={self.name!r}, kind={self.kind!r})"
+
+
+class Sample(msgspec.Struct, frozen=True, kw_only=True):
+    """A line that contributed to an alert."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+    text: str
+
+
+class Notification(msgspec.Struct, frozen=True, kw_only=True):
+    """Reports that an alert fired or resolved. The texts are not escaped."""
+
+    #: Identifies the transition, so a duplicate has the same id.
+    id: str
+    cluster: str
+    rule: str
+    #: An alert of the kind ``error`` fires while its rule cannot be evaluated.
+    kind: Literal["threshold", "silence", "new_pattern", "error", "test"]
+    status: Literal["firing", "resolved"]
+    summary: str
+    #: When the alert began to fire.
+    started_ms: int
+    #: The time of the transition.
+    at_ms: int
+    #: The values of the fields by which the rule groups.
+    group: dict[str, str] = {}
+    #: The rule's own labels, such as a severity.
+    labels: dict[str, str] = {}
+    #: The template of a new pattern.
+    pattern: str = ""
+    description: str = ""
+    count: int = 0
+    value: float | None = None
+    threshold: float | None = None
+    samples: tuple[Sample, ...] = ()
+    link: str = ""
+
+    @property
+    def alert_id(self) -> str:
+        """Identifies the alert: all firings and resolutions of a rule's group share this id."""
+        identity = self.cluster, self.rule, self.kind, sorted(self.group.items())
+        return hashlib.sha256(ascii(identity).encode()).hexdigest()[:16]

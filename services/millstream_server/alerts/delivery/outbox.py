@@ -1,0 +1,181 @@
+"""Decides which of a destination's notifications to send next, and when to drop one.
+
+The notifications of an alert are sent in order. Backoff delays only retries, which take turns, so
+a message that always fails does not delay other alerts. Times are monotonic.
+"""
+
+from typing import Protocol
+
+import msgspec
+
+from millstream_server.alerts.delivery.failures import Failure
+from millstream_server.alerts.delivery.notification import Notification
+
+PENDING_MAX = 1000
+AGE_MS_MAX = 24 * 3_600_000
+REJECTIONS_MAX = 3
+#: How long the status reports a dropped notification.
+DROP_REPORT_MS = 3_600_000
+
+
+class Pauses(Protocol):
+    """The pauses between retries."""
+
+    def next_ms(self) -> float:
+        """Return the pause after a failure."""
+
+    def reset(self) -> None:
+        """Start again with the shortest pause."""
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """The end of a delivery. With an error, the notification was dropped."""
+
+    destination: str
+    notification: Notification
+    error: str = ""
+
+
+class DeliveryStatus(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of a destination. The totals begin when a node becomes the evaluator."""
+
+    destination: str
+    pending: int
+    delivered: int
+    failed_attempts: int
+    dropped: int
+    #: Empty if deliveries work.
+    error: str
+    #: Wall time.
+    failing_since_ms: int | None
+
+
+class _Problem(msgspec.Struct, frozen=True, order=True):
+    since_ms: int
+    reason: str
+
+
+class _Entry(msgspec.Struct):
+    notification: Notification
+    alert_id: str
+    added_ms: int
+    is_in_flight: bool = False
+    rejections: int = 0
+    #: The number of this entry's last failure among all failures of the outbox, or 0.
+    failure_number: int = 0
+    problem: _Problem | None = None
+
+
+class Outbox:
+    """The pending notifications of a destination. Each of them ends in exactly one ``Outcome``."""
+
+    def __init__(self, destination: str, pauses: Pauses) -> None:
+        self._destination = destination
+        self._pauses = pauses
+        self._entries: dict[str, _Entry] = {}
+        self._retry_at_ms = self._throttled_until_ms = 0
+        self._delivered = self._failed_attempts = self._dropped = 0
+        self._last_drop: _Problem | None = None
+        self._refresh_problem: _Problem | None = None
+
+    def add(self, notification: Notification, now_ms: int) -> list[Outcome]:
+        """Queue a notification. A full outbox drops its oldest, so the latest states arrive."""
+        entry = _Entry(notification, notification.alert_id, now_ms)
+        self._entries.setdefault(notification.id, entry)
+        if len(self._entries) <= PENDING_MAX:
+            return []
+        oldest = next(entry for entry in self._entries.values() if not entry.is_in_flight)
+        return [self._drop(oldest, f"more than {PENDING_MAX:,} were pending", now_ms)]
+
+    def pending_alerts(self) -> set[str]:
+        """Return the ids of the alerts that have a pending notification."""
+        return {entry.alert_id for entry in self._entries.values()}
+
+    def is_throttled(self, now_ms: int) -> bool:
+        """Return True while the destination has asked for a pause."""
+        return now_ms < self._throttled_until_ms
+
+    def take(self, count_max: int, now_ms: int) -> list[Notification]:
+        """Return one retry or several first attempts. Call ``finish`` for each of them."""
+        if self.is_throttled(now_ms):
+            return []
+        oldest: dict[str, _Entry] = {}
+        for entry in self._entries.values():
+            oldest.setdefault(entry.alert_id, entry)
+        ready = [entry for entry in oldest.values() if not entry.is_in_flight]
+        failed = [entry for entry in ready if entry.problem]
+        if failed and now_ms >= self._retry_at_ms:
+            taken = [min(failed, key=lambda entry: entry.failure_number)]
+        else:
+            taken = [entry for entry in ready if not entry.problem][:count_max]
+        for entry in taken:
+            entry.is_in_flight = True
+        return [_message_of(entry) for entry in taken]
+
+    def finish(self, notification_id: str, failure: Failure | None, now_ms: int) -> list[Outcome]:
+        """Record the result of an attempt."""
+        entry = self._entries[notification_id]
+        if failure is None:
+            del self._entries[notification_id]
+            self._delivered += 1
+            self._retry_at_ms = 0
+            self._pauses.reset()
+            return [Outcome(self._destination, entry.notification)]
+        # Attempts that fail together increase the pause only once.
+        if now_ms >= self._retry_at_ms:
+            self._retry_at_ms = now_ms + round(self._pauses.next_ms())
+        entry.is_in_flight = False
+        entry.problem = self._fail(entry.problem, failure, now_ms)
+        entry.failure_number = self._failed_attempts
+        entry.rejections += failure.is_rejection
+        if entry.rejections >= REJECTIONS_MAX or now_ms - entry.added_ms >= AGE_MS_MAX:
+            return [self._drop(entry, failure.reason, now_ms)]
+        return []
+
+    def finish_refresh(self, failure: Failure | None, now_ms: int) -> None:
+        """Record the result of refreshing an Alertmanager's alerts."""
+        self._refresh_problem = failure and self._fail(self._refresh_problem, failure, now_ms)
+
+    def retry_now(self) -> None:
+        """End all pauses, because the destination was changed."""
+        self._retry_at_ms = self._throttled_until_ms = 0
+        self._pauses.reset()
+
+    def drop_all(self, reason: str, now_ms: int) -> list[Outcome]:
+        """Drop the pending notifications."""
+        return [self._drop(entry, reason, now_ms) for entry in list(self._entries.values())]
+
+    def status(self, now_ms: int, wall_ms: int) -> DeliveryStatus:
+        """Return the totals, and the problem that has lasted longest."""
+        problems = [self._refresh_problem, *(entry.problem for entry in self._entries.values())]
+        problem = min(filter(None, problems), default=None)
+        if self._last_drop and now_ms - self._last_drop.since_ms < DROP_REPORT_MS:
+            problem = problem or self._last_drop
+        return DeliveryStatus(
+            destination=self._destination,
+            pending=len(self._entries),
+            delivered=self._delivered,
+            failed_attempts=self._failed_attempts,
+            dropped=self._dropped,
+            error=problem.reason if problem else "",
+            failing_since_ms=wall_ms - (now_ms - problem.since_ms) if problem else None,
+        )
+
+    def _fail(self, earlier: _Problem | None, failure: Failure, now_ms: int) -> _Problem:
+        self._failed_attempts += 1
+        self._throttled_until_ms = max(self._throttled_until_ms, now_ms + failure.retry_after_ms)
+        return _Problem(earlier.since_ms if earlier else now_ms, failure.reason)
+
+    def _drop(self, entry: _Entry, reason: str, now_ms: int) -> Outcome:
+        del self._entries[entry.notification.id]
+        self._dropped += 1
+        self._last_drop = _Problem(now_ms, f"a notification was dropped: {reason}")
+        return Outcome(self._destination, entry.notification, reason)
+
+
+def _message_of(entry: _Entry) -> Notification:
+    """The last attempt after rejections omits the parts that a size limit or a content filter most
+    likely objects to, so that a line cannot suppress its own alert."""
+    if entry.rejections < REJECTIONS_MAX - 1:
+        return entry.notification
+    return msgspec.structs.replace(entry.notification, samples=(), link="")

@@ -1,0 +1,1 @@
+"""The request body for each kind of destination. These modules are pure."""

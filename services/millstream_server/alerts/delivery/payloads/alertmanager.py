@@ -1,0 +1,66 @@
+"""The request for version 2 of Alertmanager's API."""
+
+import re
+from collections.abc import Iterable
+
+import msgspec
+
+from millstream_server.alerts.delivery.notification import Notification
+from millstream_server.alerts.delivery.payloads.text import details, inert, inert_label, iso_time
+
+#: Alertmanager resolves an alert that was not refreshed for this long. Prometheus uses minutes,
+#: with which an outage of the cluster would look like the end of every incident.
+LIFETIME_MS = 24 * 3_600_000
+_TEST_LIFETIME_MS = 5 * 60_000
+_PATH = "/api/v2/alerts"
+
+
+def endpoint(url: str) -> str:
+    """Return the URL for posting alerts, given that URL or Alertmanager's base URL."""
+    base, mark, query = url.partition("#")[0].partition("?")
+    return re.sub(r"/api/v[12](/alerts)?$", "", base.rstrip("/")) + _PATH + mark + query
+
+
+def body(notifications: Iterable[Notification], now_ms: int) -> bytes:
+    """Return the body that fires, refreshes or resolves the alerts."""
+    return msgspec.json.encode([_alert(notification, now_ms) for notification in notifications])
+
+
+def _alert(notification: Notification, now_ms: int) -> dict[str, object]:
+    lifetime_ms = _TEST_LIFETIME_MS if notification.kind == "test" else LIFETIME_MS
+    ends_ms = now_ms + lifetime_ms if notification.status == "firing" else notification.at_ms
+    annotations = {
+        "summary": inert(notification.summary),
+        "description": "\n".join([notification.description, *details(notification)]).strip(),
+        "count": str(notification.count),
+        "notification_id": notification.id,
+    }
+    if notification.value is not None:
+        annotations["value"] = f"{notification.value:.15g}"
+    alert: dict[str, object] = {
+        "labels": _labels(notification),
+        "annotations": annotations,
+        "startsAt": iso_time(notification.started_ms),
+        "endsAt": iso_time(max(ends_ms, notification.started_ms)),
+    }
+    if notification.link:
+        alert["generatorURL"] = notification.link
+    return alert
+
+
+def _labels(notification: Notification) -> dict[str, str]:
+    """Alertmanager identifies an alert by its labels. The alert's id separates groups whose values
+    are equal after escaping. A line's field never replaces a label, which may decide the route."""
+    labels = {
+        "alertname": notification.rule,
+        "millstream_cluster": notification.cluster,
+        "millstream_kind": notification.kind,
+        "millstream_alert_id": notification.alert_id,
+    }
+    group = [(field, inert_label(value)) for field, value in sorted(notification.group.items())]
+    for field, value in [*sorted(notification.labels.items()), *group]:
+        name = re.sub(r"[^A-Za-z0-9]", "_", field)
+        while name in labels or not re.match(r"_?[A-Za-z]", name):
+            name = f"field_{name}"
+        labels[name] = value
+    return {name: value for name, value in labels.items() if value}

@@ -1,0 +1,88 @@
+"""Makes one attempt to deliver notifications."""
+
+import asyncio
+import ssl
+import threading
+from collections.abc import Sequence
+from concurrent.futures import Future
+
+from millstream_server.alerts.delivery.failures import Failure, failure_of
+from millstream_server.alerts.delivery.notification import Destination, Notification
+from millstream_server.alerts.delivery.payloads import alertmanager, slack, webhook
+from millstream_server.runtime.network import http_client
+
+_TIMEOUT_S = 10.0
+
+
+class Sender:
+    """Posts to destinations. It trusts the system's CAs, and those in ``ca_file``."""
+
+    def __init__(self, ca_file: str) -> None:
+        self._ca_file = ca_file
+        self._tls: ssl.SSLContext | None = None
+
+    async def post(
+        self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
+    ) -> Failure | None:
+        """Send one request. Only an Alertmanager accepts several notifications in it."""
+        result: Future[Failure | None] = Future()
+
+        def run() -> None:
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(self._post(destination, notifications, wall_ms))
+                except Exception as error:  # noqa: BLE001 - its message could contain the URL
+                    result.set_result(Failure(f"sending failed ({type(error).__name__})"))
+
+        try:
+            # In a pool, dead destinations would delay the others, and the node's exit.
+            threading.Thread(target=run, name="alert-delivery", daemon=True).start()
+        except RuntimeError:
+            return Failure("the node cannot start a thread")
+        return await asyncio.wrap_future(result)
+
+    async def send_test(self, destination: Destination, cluster: str, wall_ms: int) -> str:
+        """Send a test notification once. Returns the reason for a failure, or an empty string."""
+        notification = Notification(
+            id=f"test-{wall_ms}",
+            cluster=cluster,
+            rule="millstream-test",
+            kind="test",
+            status="firing",
+            summary=f"This is a test of the destination {destination.name}.",
+            started_ms=wall_ms,
+            at_ms=wall_ms,
+        )
+        failure = await self.post(destination, [notification], wall_ms)
+        return failure.reason if failure else ""
+
+    def _post(
+        self, destination: Destination, notifications: Sequence[Notification], wall_ms: int
+    ) -> Failure | None:
+        url, headers = destination.url, {"Content-Type": "application/json"}
+        if destination.kind == "alertmanager":
+            url, body = alertmanager.endpoint(url), alertmanager.body(notifications, wall_ms)
+        else:
+            (notification,) = notifications
+            body = (slack.body if destination.kind == "slack" else webhook.body)(notification)
+            headers["Idempotency-Key"] = notification.id
+        try:
+            response = http_client.request(
+                "POST", url, headers, body, tls=self._tls_context, timeout_s=_TIMEOUT_S
+            )
+        except http_client.RequestError as error:
+            self._tls = None  # the next attempt reads renewed CAs
+            return Failure(str(error))
+        return failure_of(response.status, response.headers.get("Retry-After", ""), wall_ms)
+
+    def _tls_context(self) -> ssl.SSLContext:
+        if (context := self._tls) is None:
+            context = http_client.tls_context()
+            try:
+                if self._ca_file:
+                    context.load_verify_locations(self._ca_file)
+            except OSError as error:
+                problem = f"cannot use alerts.ca.file: {error.strerror}"
+                raise http_client.RequestError(problem) from None
+            self._tls = context
+        return context
