@@ -19,6 +19,7 @@ _LIBRARIES = (
     "prometheus_client",
     "grpc_health",
     "h11",
+    "httpx",
     "re2",
     "stringzilla",
     "opentelemetry",
