@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from millstream.v1 import search_service_pb2 as pb
+from millstream_server.logs.line.exceptions import Raised, exceptions_in
 from millstream_server.logs.line.fields import (
     NESTED,
     ZERO_IDS,
@@ -19,11 +20,13 @@ from millstream_server.logs.line.fields import (
     without_surrogates,
 )
 from millstream_server.logs.line.formats.json_object import Repeated
+from millstream_server.logs.line.formats.stack_traces import stack_trace_in
 from millstream_server.logs.line.formats.text import visible_text
 from millstream_server.logs.line.formats.times import SECOND_NS, parse_time_ns, zoned_time_ns
 from millstream_server.logs.line.layers import JSON, LOGFMT, MESSAGE, Layer, by_precedence
 from millstream_server.logs.line.levels import LEVEL, LEVELS, layer_rank, level_name, line_rank
 
+EXCEPTION = Field("exception")
 _Value = str | int
 _SCALARS = (str, int)
 _PID = re.compile(r"[0-9]{1,18}")
@@ -77,16 +80,16 @@ _CORE_FIELDS: dict[Field, Callable[[_Value], str | int | None]] = {
     Field("host"): _text,
     Field("pid"): _pid,
     **dict.fromkeys(_FROM_MESSAGE, _text),
-    Field("exception"): _exception,
+    EXCEPTION: _exception,
 }
 
 
 def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
-    """Return the fields of a line. A query for the value of any of them matches the line.
+    """Return the fields of a line. A query for the value of any core field matches the line.
 
     A time without a zone is among the other fields, unless it repeats ``timestamp_ms``.
     """
-    shown = _shown_layers(line)
+    shown = shown_layers(line)
     core: dict[str, Any] = {}
     if shown and (message := shown[-1].inner) is not None:
         core[MESSAGE] = _text(visible_text(message))
@@ -99,6 +102,9 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     for field in _FROM_MESSAGE if shown and "=" in line.free_text else ():
         if field.name not in core:
             _fill(core, field, field.locate_in_pairs(line))
+    chain = raised_in(core.get(MESSAGE, line.free_text), core.get("exception", ""))
+    for role, raised in zip(("exception", "cause"), chain, strict=False):
+        core |= {f"{role}_{part}": _text(text) for part, text in raised._asdict().items() if text}
     parts = line.message_and_trace()
     if parts and "exception" not in core and core.get(MESSAGE) == line.messages()[0]:
         core[MESSAGE], core["exception"] = parts
@@ -119,7 +125,15 @@ def interpret(line: Line, timestamp_ms: int | None = None) -> pb.LogLine:
     return pb.LogLine(structured=bool(shown), other_json=_encoded(other), **core)
 
 
-def _shown_layers(line: Line) -> list[Layer]:
+def raised_in(message: str, exception: str) -> list[Raised]:
+    """Return ``exceptions_in`` for a line's field ``exception``, or else for its message."""
+    chain = exceptions_in(exception) if exception else []
+    if not (chain and chain[0].frame) and stack_trace_in(message):
+        return exceptions_in(message) or chain
+    return chain
+
+
+def shown_layers(line: Line) -> list[Layer]:
     """Return the layers that are shown as fields. The text within the last one is the message.
 
     Once a layer has stated the level, its message is shown as the program wrote it, unless that is

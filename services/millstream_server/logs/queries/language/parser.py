@@ -214,6 +214,8 @@ class _Parser:
         self._hint(habit := foreign_syntax.hint_at(self._text, start))
         name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
         if name and (found := self._take(_OPERATOR)):
+            if name == "@pattern" and found[1] in ("=", "==", "===", "!="):
+                return self._template(Field(name), found[1])
             return self._condition(Field(name), found[1])
         self._at = start
         is_quoted, pieces = self._at_quote(), self._pieces()
@@ -269,6 +271,15 @@ class _Parser:
             term = self._equality(field, self._at_quote(), self._pieces())
         self._negations -= is_negated
         return Not(term) if is_negated else term
+
+    def _template(self, field: Field, sign: str) -> Term:
+        # Only a broker that receives this term needs to compile the expressions for masking.
+        from millstream_server.logs.queries.language.templates import HasTemplate
+
+        start, term = self._at, self._condition(field, sign.removeprefix("!"))
+        self._at = start
+        term = HasTemplate("*".join(self._pieces()), term, is_exact=sign == "===")
+        return Not(term) if sign == "!=" else term
 
     def _equality(self, field: Field, is_quoted: bool, pieces: list[str]) -> Term:
         if pieces == ["", ""]:

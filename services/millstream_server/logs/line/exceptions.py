@@ -1,0 +1,145 @@
+"""Finds the type, message and innermost frame of an exception, and of its root cause."""
+
+import re
+from itertools import pairwise
+from typing import NamedTuple
+
+_LINE_LENGTH_MAX = 1000
+# Both ends matter: Python prints the root cause first, and Java prints it last.
+_END_LINES_MAX = 1000
+
+_NAME = r"[^\W\d][\w.$<>`+\\]{0,200}+"
+# Node.js and .NET put an error code between the type and the message.
+_REST = r"(?: \[\w++\]| \(\w++\))?(?:: ?(.*)|\s*$)"
+_HEADING = re.compile(rf"({_NAME}){_REST}")
+_TYPED_HEADING = re.compile(rf"(?<![\w.$])({_NAME})(?:(?<=Error)|(?<=Exception)){_REST}")
+_INTRODUCTION = re.compile(
+    r'\s*+(?:Exception in thread ".*?" |Unhandled [eE]xception[.:] |Uncaught )?'
+)
+
+_PYTHON_FRAME = re.compile(r'[ >]*+File "([^"]*+)", line \d++(?:, in (\S++))?')
+_PYTHON_LINKS = ("During handling of the above exception", "The above exception was the direct")
+_GROUP_MARGIN = re.compile(r"( *+)[|+] ?")
+_TOP_GROUP_INDENT = 2
+
+_AT_FRAME = re.compile(r"\s++at (?:async )?(\S.*)")
+_CAUSE = re.compile(r"[Cc]aused by: |\s++\[cause\]: |\s++\[errors\]: \[")
+_DOTNET_CAUSE = "---> "
+_DOTNET_CAUSE_END = "--- End of inner exception stack trace ---"
+_DOTNET_PLACE = re.compile(r"\) in (.*):line \d")
+_PLACE = re.compile(r"(.*?)(?::\d++){1,2}(?:\)|$| \{|,)|([\w$]++\.\w++)\)")
+
+_GO_HEADING = re.compile(r"\b(panic|fatal error)(?: serving \S+| recovered)?: ?(.*)")
+_GO_PLACE = re.compile(r"\s++(\S+\.go):\d")
+_GO_RUNTIME = ("runtime.", "runtime/", "internal/")
+
+
+class Raised(NamedTuple):
+    """One exception. A part that the text lacks is empty."""
+
+    type: str
+    message: str
+    #: The function and its file, without the folder and line number, which deployments change.
+    frame: str
+
+
+def exceptions_in(text: str) -> list[Raised]:
+    """Return the exception in a text, if there is one, followed by its root cause, if it has one.
+    The first member of a group counts as its cause."""
+    lines = text.split("\n")
+    del lines[_END_LINES_MAX:-_END_LINES_MAX]
+    lines = [line[:_LINE_LENGTH_MAX].rstrip() for line in lines]
+    found = _python(lines) if 'File "' in text else []
+    if not found and ".go:" in text:
+        found = _go(lines)
+    return list(dict.fromkeys(found or _with_at_frames(lines)))
+
+
+def _frame(function: str, path: str) -> str:
+    file = path.replace("\\", "/").rpartition("/")[2]
+    return f"{function} ({file})" if function and file else function or file
+
+
+def _python(lines: list[str]) -> list[Raised]:
+    found: list[Raised] = []
+    last, frame, expects_heading, previous = 0, "", False, ""
+    for line in filter(None, lines):
+        margin = _GROUP_MARGIN.match(line)
+        content = line[margin.end() :] if margin else line
+        if place := _PYTHON_FRAME.match(content):
+            frame, expects_heading = _frame(place[2] or "", place[1]), True
+        elif content.startswith(_PYTHON_LINKS) or (margin and content.startswith("-+-")):
+            # A cause that was never raised has no frames.
+            if not found and (heading := _HEADING.match(previous)):
+                found.append(Raised(heading[1], heading[2] or "", ""))
+            expects_heading = True
+        elif expects_heading and (heading := _HEADING.match(content)):
+            if not margin or len(margin[1]) <= _TOP_GROUP_INDENT:
+                last = len(found)
+            found.append(Raised(heading[1], heading[2] or "", frame))
+            frame, expects_heading = "", False
+        previous = content
+    causes = [
+        raised
+        for raised in found[last + 1 :] or found[:last]
+        if not raised.message.endswith(("sub-exception)", "sub-exceptions)"))
+    ]
+    return found[last : last + 1] + causes[:1]
+
+
+def _go(lines: list[str]) -> list[Raised]:
+    heading, frame = next(filter(None, map(_GO_HEADING.search, lines)), None), ""
+    for call, line in pairwise(lines):
+        if frame and call.startswith("goroutine "):
+            break
+        if place := _GO_PLACE.match(line):
+            function = (call.rpartition("(")[0] if call.endswith(")") else call).strip()
+            if function in ("panic", "runtime.gopanic"):  # The frames so far only recovered.
+                frame = ""
+            elif not frame and not function.startswith(_GO_RUNTIME):
+                frame = _frame(function.rpartition("/")[2], place[1])
+    if heading:
+        return [Raised(heading[1], heading[2], frame)]
+    return [Raised("panic", "", frame)] if any(line.startswith("panic(") for line in lines) else []
+
+
+def _with_at_frames(lines: list[str]) -> list[Raised]:
+    """Parse the stack traces of Java, JavaScript and .NET, and a heading without frames."""
+    start = next((at for at, line in enumerate(lines) if _AT_FRAME.match(line)), len(lines))
+    outer, *inner = "\n".join(lines[:start]).split(_DOTNET_CAUSE)
+    if inner:  # .NET prints all headings, and then the frames from the inside out.
+        end = 0
+        for at, line in enumerate(lines):
+            if "(Inner Exception #" in line:
+                break
+            end = at if _DOTNET_CAUSE_END in line else end
+        raised = _raised(outer.split("\n"), lines[end:])
+        return raised and raised + _raised(inner[-1].split("\n")[:1], lines[:end])
+    # OTLP's heading follows frames that lack one.
+    raised = _raised(lines[:start] or lines[-1:], lines)
+    for at in reversed(range(start, len(lines)) if raised else ()):
+        if link := _CAUSE.match(lines[at]):
+            heading = lines[at][link.end() :]
+            return raised + _raised([heading] if heading else lines[at + 1 : at + 2], lines[at:])
+    return raised
+
+
+def _raised(headings: list[str], lines: list[str]) -> list[Raised]:
+    """Return an exception if one of ``headings`` names it. Its frame is the first in ``lines``."""
+    frame = next((_at_frame(found[1]) for found in map(_AT_FRAME.match, lines) if found), "")
+    texts = [_INTRODUCTION.sub("", line, count=1) for line in reversed(headings)]
+    for find in (_TYPED_HEADING.match, _TYPED_HEADING.search, _HEADING.match)[: 3 if frame else 1]:
+        if heading := next(filter(None, map(find, texts)), None):
+            return [Raised(heading[1], (heading[2] or "").strip(), frame)]
+    return []
+
+
+def _at_frame(text: str) -> str:
+    function, parenthesis, rest = text.partition("(")
+    if not parenthesis:  # An anonymous function of JavaScript has only a place.
+        place = _PLACE.match(text)
+        return _frame("", (place and place[1]) or text)
+    place = _DOTNET_PLACE.search(rest) or _PLACE.match(rest)
+    # Java puts a module and its version before the class.
+    function = function.strip().rpartition("/")[2]
+    return _frame(function, next(filter(None, place.groups()), "") if place else "")

@@ -1,0 +1,102 @@
+"""Replaces the parts of a message that look like values. All digits are treated alike."""
+
+import re
+from functools import lru_cache
+
+from millstream_server.logs.patterns.vocabulary import states_outcome
+from millstream_server.logs.patterns.words import SEPARATORS, UNSPACED, WILDCARD
+
+TEXT_LENGTH_MAX = 600
+# A long message keeps both ends, because the reason for an error often comes last.
+_HEAD_LENGTH, _TAIL_LENGTH = 3000, 1000
+_HEAD_WORDS, _TAIL_WORDS = 48, 12
+_WORD_LENGTH_MAX = 100
+_CACHED_LENGTH_MAX = 400
+_ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+
+# Until the last step, a value is spelled 0.
+_ATOM = re.compile(rf"[^{SEPARATORS}{UNSPACED}]++")
+_REQUEST = re.compile(
+    r"\b((?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) )(/[^\s?\"]*+)[^\s\"]*+(?: HTTP/[0.]++)?"
+)
+_PHRASE = re.compile(
+    r"\b(?:[a-z]{2,12}+://[^\s\"'<>)\]]*[^\s\"'<>)\]:,.]"
+    r"|(?<![.-])(?:[\w-]++(?:\.[\w-]++)++|localhost):0"
+    r"|[A-Za-z]:\\[^\s\"',:]*+"
+    r"|(?:[0a-fA-F]{0,4}+:){3,}+[0a-fA-F]{1,4}\b"
+    r"|(?:(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun),? (?:00? )?)?"
+    r"(?:Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) (?=0)0++"
+    r"|0++ (?:[KMGTk]i?B|B|bytes?|[mnuµ]?s|secs?|seconds?|min|minutes?|hours?)\b)",
+    re.ASCII,
+)
+_QUOTED = re.compile(
+    r"""((?:err|error|msg|message|reason)"?[=:] ?)?(?<!\w)(["'])([^"']{0,80}+)\2(?!\w)(:?)"""
+)
+_QUOTED_WORDS_MAX = 3
+_VALUE = re.compile(
+    r"\d|@|^[.~]*+/.|/.*[/.].|\\.*\\|^[a-f]{8,}$|^[a-z-]++(?:\.[a-z-]++){2,}+$"
+    r"|.\.(?:com|net|org|io|local|internal)$"
+)
+_VALUES = re.compile(r"0(?:[ ,;:|]++0)++")
+# A value with a remark or a bound, such as "2048 (2 KB)" or "<1".
+_QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
+
+
+def masked(message: str) -> str:
+    """Return a message as one printable line, with wildcards in place of its values."""
+    if len(message) > _HEAD_LENGTH + _TAIL_LENGTH:
+        head, tail = message[:_HEAD_LENGTH], message[-_TAIL_LENGTH:]
+        message = f"{head}0 0{tail}"  # The words at the cut become values.
+    data = with_zeros(message.encode("utf-8", "replace"))
+    return _cached(data) if len(data) <= _CACHED_LENGTH_MAX else _masked(data)
+
+
+def with_zeros(data: bytes) -> bytes:
+    """Replace each digit with a zero, which does not change the result of ``masked``."""
+    return data.translate(_ZEROS)
+
+
+def one_line(text: str) -> str:
+    """Replace each run of spaces and unprintable characters with one space."""
+    text = " ".join(text.split())
+    if text.isprintable():
+        return text
+    return " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
+
+
+def _masked(data: bytes) -> str:
+    text = one_line(data.decode()).replace(WILDCARD, "0")
+    # The segments of a request's path are separate words, because they name the endpoint.
+    text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)
+    text = _QUOTED.sub(_masked_quotation, _PHRASE.sub("0", text))
+    text = _ATOM.sub(_masked_atom, text)
+    text = _VALUES.sub("0", _QUALIFIED.sub("0", text)).replace("\n", "/")
+    words = text.split(" ")
+    if len(words) > _HEAD_WORDS + _TAIL_WORDS:
+        text = " ".join([*words[:_HEAD_WORDS], "…", *words[-_TAIL_WORDS:]])
+    text = text.replace("0", WILDCARD)
+    if len(text) > TEXT_LENGTH_MAX:
+        third = TEXT_LENGTH_MAX // 3
+        return f"{text[: 2 * third - 1].rstrip('<*')}…{text[-third:].lstrip('*>')}"
+    return text
+
+
+_cached = lru_cache(maxsize=8192)(_masked)
+
+
+def _masked_quotation(found: re.Match[str]) -> str:
+    reason, quote, content, colon = found.groups()
+    words = content.split(" ")
+    is_key = colon and found.string[: found.start()].rstrip().endswith(("{", ","))
+    # klog quotes the message itself.
+    if reason or is_key or not found.start() or "\n" in content or len(words) > _QUOTED_WORDS_MAX:
+        return found[0]
+    return found[0] if any(map(states_outcome, words)) else f"{quote}0{quote}{colon}"
+
+
+def _masked_atom(found: re.Match[str]) -> str:
+    atom = found[0]
+    word = atom.rstrip(".!?")
+    if len(word) > _WORD_LENGTH_MAX or _VALUE.search(word):
+        return "0" + atom[len(word) :]
+    return atom
