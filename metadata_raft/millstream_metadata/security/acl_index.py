@@ -42,6 +42,8 @@ class AclIndex:
         self._prefix_lengths: dict[tuple[str, int], set[int]] = defaultdict(set)
         # The ALLOW rules, by principal, resource type and operation.
         self._allowing: dict[tuple[str, int, int], list[Acl]] = defaultdict(list)
+        # The DENY rules, by principal and resource type.
+        self._denying: dict[tuple[str, int], list[Acl]] = defaultdict(list)
         for acl in sorted(acls):
             principal, _, resource_type, name, pattern_type, operation, _ = acl
             self._rules[principal, resource_type, pattern_type, name].append(acl)
@@ -49,6 +51,8 @@ class AclIndex:
                 self._prefix_lengths[principal, resource_type].add(len(name))
             if allows(acl):
                 self._allowing[principal, resource_type, operation].append(acl)
+            else:
+                self._denying[principal, resource_type].append(acl)
 
     def deciding_rule(
         self, principal: str, host: str, operation: int, resource_type: int, name: str
@@ -102,6 +106,20 @@ class AclIndex:
             if allows(rule):
                 return rule
         return None
+
+    def allows_prefix(
+        self, principal: str, host: str, operation: int, resource_type: int, prefix: str
+    ) -> bool:
+        """Return True if an operation is allowed on every possible name with this prefix."""
+        # No ACL has a control character, so only the rules for the whole prefix match this name.
+        rule = self._own_rule(principal, host, operation, resource_type, prefix + "\0")
+        return allows(rule) and not any(
+            acl.resource_name.startswith(prefix)
+            and acl.host in (host, WILDCARD)
+            and acl.operation in (operation, pb.ACL_OPERATION_ALL)
+            for owner in (principal, _EVERYONE)
+            for acl in self._denying.get((owner, resource_type), ())
+        )
 
     def _candidates(self, principal: str, resource_type: int, name: str) -> Iterator[Acl]:
         rules = self._rules

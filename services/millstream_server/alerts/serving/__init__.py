@@ -1,0 +1,1 @@
+"""The public services of alert rules and saved searches."""

@@ -1,0 +1,54 @@
+"""Bounds the catalog, which every node holds in memory. No I/O."""
+
+from collections.abc import Iterator
+
+from millstream_metadata.catalog import Catalog
+from millstream_metadata.security.principals import principal_text
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+
+#: The limit for each of rules, destinations and saved searches.
+ITEMS_MAX = 1000
+ITEM_BYTES_MAX = 8 * 1024
+CATALOG_BYTES_MAX = 2 * 1024 * 1024
+#: A user who is no administrator may use one of this many parts of each limit.
+USER_SHARES = 4
+# A change must fit into one entry of the Raft log.
+_CHANGE_BYTES_MAX = 900 * 1024
+
+
+def check_limits(catalog: Catalog, change: ChangeCatalog, limited_owner: str | None) -> None:
+    """Raise ServiceError INVALID_REQUEST if a change makes the catalog, or the share of
+    ``limited_owner``, grow beyond a limit."""
+    if change.ByteSize() > _CHANGE_BYTES_MAX:
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            f"one request can change at most {_CHANGE_BYTES_MAX} bytes; apply the rules in parts",
+        )
+    changed = catalog.changed(change)
+    for owner in dict.fromkeys((None, limited_owner)):
+        holder, shares = ("a user", USER_SHARES) if owner else ("a cluster", 1)
+        usages = zip(_usage(catalog, owner), _usage(changed, owner), strict=True)
+        for (_, before, _), (noun, after, limit) in usages:
+            if after > max(before, limit // shares):
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, f"{holder} can have at most {limit // shares} {noun}"
+                )
+
+
+def _usage(catalog: Catalog, owner: str | None) -> Iterator[tuple[str, int, int]]:
+    """Yield the noun, the amount in use and the cluster's maximum for each limit. Mutes do not
+    count, so that a rule can always be muted."""
+    rules = [
+        record.rule.ByteSize()
+        for record in catalog.rules.values()
+        if owner in (None, principal_text(record.owner.user))
+    ]
+    searches = [
+        search.ByteSize() for search in catalog.searches.values() if owner in (None, search.owner)
+    ]
+    urls = [] if owner else [len(destination.url) for destination in catalog.destinations.values()]
+    yield "alert rules", len(rules), ITEMS_MAX
+    yield "saved searches", len(searches), ITEMS_MAX
+    yield "destinations", len(urls), ITEMS_MAX
+    yield "bytes of alerts and saved searches", sum(rules + searches + urls), CATALOG_BYTES_MAX

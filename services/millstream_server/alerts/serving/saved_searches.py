@@ -1,0 +1,98 @@
+"""The public ``SavedSearchService``. A saved search grants nothing: its user runs it."""
+
+from millstream.v1 import saved_search_service_pb2 as pb
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+from millstream_server.alerts.serving.store import CatalogStore
+from millstream_server.alerts.serving.validation import check_search
+from millstream_server.logs.queries.scope import ENTRIES_MAX, names_topic
+from millstream_server.runtime.rpc.access import ANY_TOPIC, Operation, Resource, always, topics
+from millstream_server.runtime.rpc.audit import Audit, clipped
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.system.interfaces import Clock
+
+
+class SavedSearchServicer:
+    """Stores searches in the catalog."""
+
+    def __init__(self, store: CatalogStore, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+
+    async def save(self, request: pb.SaveSearchRequest, caller: Caller) -> pb.SaveSearchResponse:
+        """Create or replace a search."""
+        name, now_ms = request.search.name, self._clock.wall_ms()
+        check_search(request.search, now_ms)
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.SaveSearchResponse:
+            permissions = self._store.permissions(caller)
+            permissions.check_reader(request.search.topics)
+            if old := image.catalog.searches.get(name):
+                if not request.replace:
+                    raise ServiceError(
+                        Reason.RESOURCE_ALREADY_EXISTS, f"the search {name!r} already exists"
+                    )
+                permissions.check_change(f"the search {name!r}", old.owner, old.topics)
+            new = change.searches.add()
+            new.CopyFrom(request.search)
+            new.owner = old.owner if old else permissions.principal
+            new.updated_ms, new.editable = now_ms, False
+            return pb.SaveSearchResponse()
+
+        return await self._store.change(plan, caller)
+
+    async def delete(
+        self, request: pb.DeleteSavedSearchRequest, caller: Caller
+    ) -> pb.DeleteSavedSearchResponse:
+        """Delete a search."""
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteSavedSearchResponse:
+            permissions = self._store.permissions(caller)
+            old = image.catalog.searches.get(request.name)
+            if old is None or not permissions.may_see(old.owner, old.topics):
+                raise ServiceError(
+                    Reason.UNKNOWN_RESOURCE, f"there is no saved search {clipped(request.name)!r}"
+                )
+            permissions.check_change(f"the search {old.name!r}", old.owner, old.topics)
+            change.removed_searches.append(old.name)
+            return pb.DeleteSavedSearchResponse()
+
+        return await self._store.change(plan, caller)
+
+    async def list_searches(
+        self, request: pb.ListSavedSearchesRequest, caller: Caller
+    ) -> pb.ListSavedSearchesResponse:
+        """Return the visible searches."""
+        searches = (await self._store.newest_image()).catalog.searches
+        permissions, response = self._store.permissions(caller), pb.ListSavedSearchesResponse()
+        for _, search in sorted(searches.items()):
+            if permissions.may_see(search.owner, search.topics):
+                response.searches.append(search)
+                response.searches[-1].editable = permissions.may_change(search.owner, search.topics)
+        return response
+
+
+def _searched(request: pb.SaveSearchRequest) -> list[Resource]:
+    return [*topics(filter(names_topic, request.search.topics[:ENTRIES_MAX])), ANY_TOPIC]
+
+
+SAVED_SEARCH_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["SavedSearchService"],
+    Row(
+        "SaveSearch",
+        SavedSearchServicer.save,
+        Operation.READ,
+        _searched,
+        Audit(details=lambda request, _: {"search": clipped(request.search.name)}),
+    ),
+    Row(
+        "DeleteSavedSearch",
+        SavedSearchServicer.delete,
+        Operation.READ,
+        always(ANY_TOPIC),
+        Audit(details=lambda request, _: {"search": clipped(request.name)}),
+    ),
+    Row("ListSavedSearches", SavedSearchServicer.list_searches, Operation.READ, always(ANY_TOPIC)),
+)

@@ -1,0 +1,289 @@
+"""The public ``AlertService``."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_metadata.catalog import Destination
+from millstream_metadata.image import Image
+from millstream_metadata.security.principals import check_text, principal_text
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord, ChangeCatalog
+from millstream_server.alerts.evaluation import Evaluation
+from millstream_server.alerts.serving.permissions import Permissions
+from millstream_server.alerts.serving.store import CatalogStore
+from millstream_server.alerts.serving.validation import (
+    DAY_MS,
+    checked_rule,
+    invalid,
+    printable_name,
+    time_range,
+)
+from millstream_server.logs.queries.scope import Scope, names_topic
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    always,
+    topics,
+)
+from millstream_server.runtime.rpc.account import REQUESTS, SEARCH_TIME
+from millstream_server.runtime.rpc.audit import Audit, Names, listed
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.system.interfaces import Clock
+
+_MUTE_MS_MAX = 366 * DAY_MS
+_TESTED_MS_MAX = 366 * DAY_MS
+_EVENTS = 100
+_EVENTS_MAX = 10_000
+_REQUEST_BYTES_MAX = 2 * 1024 * 1024
+
+
+class AlertServicer:
+    """Checks requests and permissions. ``Evaluation`` supplies states, tests and the history."""
+
+    def __init__(self, store: CatalogStore, evaluation: Evaluation, clock: Clock) -> None:
+        self._store = store
+        self._evaluation = evaluation
+        self._clock = clock
+
+    async def apply(self, request: pb.ApplyAlertsRequest, caller: Caller) -> pb.ApplyAlertsResponse:
+        """Create, replace and prune rules and destinations."""
+        from millstream_server.alerts.serving.applying import ApplyPlan
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.ApplyAlertsResponse:
+            now_ms = self._clock.wall_ms()
+            response = await ApplyPlan(request, caller, self._store, image, now_ms).fill(change)
+            names = listed(destination.name for destination in response.destinations)
+            caller.add_to_audit({"destinations": names, "pruned": listed(change.removed_rules)})
+            return response
+
+        return await self._store.change(plan, caller, validate_only=request.validate_only)
+
+    async def delete_rule(
+        self, request: pb.DeleteAlertRuleRequest, caller: Caller
+    ) -> pb.DeleteAlertRuleResponse:
+        """Delete a rule."""
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteAlertRuleResponse:
+            _editable_rule(image, request.name, self._store.permissions(caller))
+            change.removed_rules.append(request.name)
+            return pb.DeleteAlertRuleResponse()
+
+        return await self._store.change(plan, caller)
+
+    async def mute_rule(
+        self, request: pb.MuteAlertRuleRequest, caller: Caller
+    ) -> pb.MuteAlertRuleResponse:
+        """Mute or unmute a rule."""
+        if request.duration_ms > _MUTE_MS_MAX:
+            raise invalid("a rule can be muted for at most a year")
+        check_text("the reason", request.reason)
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.MuteAlertRuleResponse:
+            record = change.rules.add()
+            record.CopyFrom(_editable_rule(image, request.name, self._store.permissions(caller)))
+            until_ms = request.duration_ms and self._clock.wall_ms() + request.duration_ms
+            record.muted_until_ms, record.mute_reason = until_ms, request.reason
+            return pb.MuteAlertRuleResponse(muted_until_ms=until_ms)
+
+        return await self._store.change(plan, caller)
+
+    async def list_alerts(
+        self, request: pb.ListAlertsRequest, caller: Caller
+    ) -> pb.ListAlertsResponse:
+        """Return the visible rules with their states."""
+        before = (await self._store.newest_image()).catalog.rules
+        statuses = await self._evaluation.statuses()
+        image, permissions = self._store.authorizer.plane.image, self._store.permissions(caller)
+        if request.name:
+            _visible_rule(image, request.name, permissions)
+        response, now_ms = pb.ListAlertsResponse(), self._clock.wall_ms()
+        for name in [request.name] if request.name else sorted(image.catalog.rules):
+            record = image.catalog.rules[name]
+            if permissions.may_see(principal_text(record.owner.user), record.rule.topics):
+                # If the rule was replaced meanwhile, the status may be that of other topics.
+                is_same = name in before and before[name].updated_ms == record.updated_ms
+                status = statuses.get(name) if is_same else None
+                response.alerts.append(_alert(record, status, permissions, now_ms))
+        return response
+
+    async def test_rule(
+        self, request: pb.TestAlertRuleRequest, caller: Caller
+    ) -> pb.TestAlertRuleResponse:
+        """Evaluate a rule on past lines, with the permissions of the caller."""
+        image = await self._store.newest_image()
+        if request.HasField("rule"):
+            rule = checked_rule(request.rule)
+        elif request.name:
+            rule = _visible_rule(image, request.name, self._store.permissions(caller)).rule
+            await caller.access.check(_searched([rule]))
+        else:
+            raise invalid("set either a name or a rule")
+        now_ms = self._clock.wall_ms()
+        since_ms, until_ms = time_range(request.since, request.until, now_ms)
+        until_ms = now_ms if until_ms is None else min(until_ms, now_ms)
+        since_ms = until_ms - DAY_MS if since_ms is None else since_ms
+        if not 0 < until_ms - since_ms <= _TESTED_MS_MAX:
+            raise invalid("the period of a test must begin in the past, and last at most a year")
+        scope = Scope(rule.topics, self._store.log_topics, caller.access)
+        scope.check(image, principal_text(caller.principal), with_patterns=not scope.topics(image))
+        return await self._evaluation.backtest(rule, since_ms, until_ms, caller)
+
+    async def list_history(
+        self, request: pb.ListAlertHistoryRequest, caller: Caller
+    ) -> pb.ListAlertHistoryResponse:
+        """Return the newest visible events."""
+        limit = request.limit or _EVENTS
+        if limit > _EVENTS_MAX:
+            raise invalid(f"limit: at most {_EVENTS_MAX} events can be returned")
+        since_ms, _ = time_range(request.since, "", self._clock.wall_ms())
+        await self._store.newest_image()
+        permissions = self._store.permissions(caller)
+
+        def is_visible(event: pb.AlertEvent) -> bool:
+            return request.name in ("", event.rule) and permissions.may_see_results(
+                event.owner, event.topics or ["*"]
+            )
+
+        events = await self._evaluation.history(is_visible, since_ms or 0, limit + 1)
+        return pb.ListAlertHistoryResponse(events=events[:limit], limit_reached=len(events) > limit)
+
+    async def list_destinations(
+        self, request: pb.ListAlertDestinationsRequest, caller: Caller
+    ) -> pb.ListAlertDestinationsResponse:
+        """Return the names and kinds of all destinations."""
+        destinations = (await self._store.newest_image()).catalog.destinations
+        response = pb.ListAlertDestinationsResponse()
+        for name in sorted(destinations):
+            response.destinations.add(name=name, kind=destinations[name].kind)
+        return response
+
+    async def delete_destination(
+        self, request: pb.DeleteAlertDestinationRequest, caller: Caller
+    ) -> pb.DeleteAlertDestinationResponse:
+        """Delete a destination that no rule uses."""
+
+        async def plan(image: Image, change: ChangeCatalog) -> pb.DeleteAlertDestinationResponse:
+            name, records = _destination(image, request.name).name, image.catalog.rules.values()
+            if used := [record.rule.name for record in records if name in record.rule.destinations]:
+                rules = ", ".join(listed(sorted(used)))
+                raise invalid(f"change or delete the rules that notify {name} first: {rules}")
+            change.removed_destinations.append(name)
+            return pb.DeleteAlertDestinationResponse()
+
+        return await self._store.change(plan, caller)
+
+    async def test_destination(
+        self, request: pb.TestAlertDestinationRequest, caller: Caller
+    ) -> pb.TestAlertDestinationResponse:
+        """Send a test notification from this broker."""
+        destination = _destination(await self._store.newest_image(), request.name)
+        return pb.TestAlertDestinationResponse(error=await self._evaluation.send_test(destination))
+
+
+def _visible_rule(image: Image, name: str, permissions: Permissions) -> AlertRuleRecord:
+    record = image.catalog.rules.get(name)
+    if record and permissions.may_see(principal_text(record.owner.user), record.rule.topics):
+        return record
+    visible = "" if permissions.is_admin else f" that {permissions.principal} may see"
+    raise ServiceError(
+        Reason.UNKNOWN_RESOURCE, f"there is no alert rule {printable_name(name)}{visible}"
+    )
+
+
+def _editable_rule(image: Image, name: str, permissions: Permissions) -> AlertRuleRecord:
+    record = _visible_rule(image, name, permissions)
+    permissions.check_change(f"rule {name}", principal_text(record.owner.user), record.rule.topics)
+    return record
+
+
+def _destination(image: Image, name: str) -> Destination:
+    if destination := image.catalog.destinations.get(name):
+        return destination
+    raise ServiceError(Reason.UNKNOWN_RESOURCE, f"there is no destination {printable_name(name)}")
+
+
+def _alert(
+    record: AlertRuleRecord, status: pb.AlertStatus | None, permissions: Permissions, now_ms: int
+) -> pb.Alert:
+    owner, is_muted = principal_text(record.owner.user), record.muted_until_ms > now_ms
+    if status is None:
+        status = pb.AlertStatus(state=pb.ALERT_STATE_UNKNOWN, error="the rule has just changed")
+    elif not permissions.may_see_results(owner, record.rule.topics):
+        status = pb.AlertStatus(
+            state=status.state,
+            since_ms=status.since_ms,
+            evaluated_ms=status.evaluated_ms,
+            delivery_error=status.delivery_error,
+            warnings=["The details are hidden, because you may not read all of the rule's topics."],
+        )
+    return pb.Alert(
+        rule=record.rule,
+        owner=owner,
+        source=record.source,
+        created_ms=record.created_ms,
+        updated_ms=record.updated_ms,
+        muted_until_ms=record.muted_until_ms if is_muted else 0,
+        mute_reason=record.mute_reason if is_muted else "",
+        status=status,
+        editable=permissions.may_change(owner, record.rule.topics),
+    )
+
+
+def _searched(rules: Iterable[pb.AlertRule]) -> list[Resource]:
+    named = topics(name for rule in rules for name in rule.topics if names_topic(name))
+    return [*named, ANY_TOPIC]
+
+
+def _applied(request: pb.ApplyAlertsRequest) -> list[Resource]:
+    cluster = [CLUSTER._replace(operation=Operation.ALTER)] if request.destinations else []
+    return [*cluster, *_searched(request.rules)]
+
+
+def _applied_names(request: pb.ApplyAlertsRequest, names: Names) -> dict[str, Any]:
+    return {
+        "rules": listed(printable_name(rule.name) for rule in request.rules),
+        "take_ownership": request.take_ownership,
+    }
+
+
+def _muted(request: pb.MuteAlertRuleRequest, names: Names) -> dict[str, Any]:
+    return {"rule": printable_name(request.name), "duration_ms": request.duration_ms}
+
+
+def _named(key: str) -> Audit:
+    return Audit(details=lambda request, _: {key: printable_name(request.name)})
+
+
+_READER = Operation.READ, always(ANY_TOPIC)
+_ADMIN = Operation.ALTER, always(CLUSTER), _named("destination")
+
+ALERT_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["AlertService"],
+    Row(
+        "ApplyAlerts",
+        AlertServicer.apply,
+        Operation.READ,
+        _applied,
+        Audit(details=_applied_names),
+        request_bytes_max=_REQUEST_BYTES_MAX,
+    ),
+    Row("DeleteAlertRule", AlertServicer.delete_rule, *_READER, _named("rule")),
+    Row("MuteAlertRule", AlertServicer.mute_rule, *_READER, Audit(details=_muted)),
+    Row("ListAlerts", AlertServicer.list_alerts, *_READER),
+    Row(
+        "TestAlertRule",
+        AlertServicer.test_rule,
+        Operation.READ,
+        lambda request: _searched([request.rule]),
+        quotas=(REQUESTS, SEARCH_TIME),
+        request_bytes_max=_REQUEST_BYTES_MAX,
+    ),
+    Row("ListAlertHistory", AlertServicer.list_history, *_READER),
+    Row("ListAlertDestinations", AlertServicer.list_destinations, Operation.NONE, always()),
+    Row("DeleteAlertDestination", AlertServicer.delete_destination, *_ADMIN),
+    Row("TestAlertDestination", AlertServicer.test_destination, *_ADMIN),
+)

@@ -1,0 +1,84 @@
+"""Reads and changes the catalog for the servicers of one broker."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import ALERTS_VERSION
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1.controller_service_pb2 import AlterCatalog, ExecuteRequest
+from millstream_protocol.v1.metadata_command_pb2 import ChangeCatalog
+from millstream_server.alerts.serving.limits import check_limits
+from millstream_server.alerts.serving.permissions import Permissions
+from millstream_server.cluster.serving.watch_streams import out_of_touch
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.log_topics import LogTopics
+from millstream_server.security.authorization.authorizer import Authorizer
+
+_ATTEMPTS_MAX = 20
+
+_Response = TypeVar("_Response")
+
+
+class CatalogStore:
+    """Runs on the event loop."""
+
+    def __init__(self, authorizer: Authorizer, log_topics: LogTopics) -> None:
+        self.authorizer = authorizer
+        self.log_topics = log_topics
+        self._plane = authorizer.plane
+        self._changing = asyncio.Lock()
+
+    def permissions(self, caller: Caller) -> Permissions:
+        """Return the caller's permissions under the ACLs of the node's image."""
+        return Permissions(caller, self.authorizer.index, self.log_topics)
+
+    async def newest_image(self) -> Image:
+        """Return the image for a read, which may be stale while the quorum is unreachable."""
+        await self.authorizer.images.catch_up()
+        return await self._plane.wait_for_version(1)
+
+    async def change(
+        self,
+        plan: Callable[[Image, ChangeCatalog], Awaitable[_Response]],
+        caller: Caller,
+        *,
+        validate_only: bool = False,
+    ) -> _Response:
+        """Commit the change that ``plan`` fills in, and return its result. If another broker has
+        changed the catalog meanwhile, ``plan`` is called again. Raises ServiceError."""
+        async with self._changing:
+            for _ in range(_ATTEMPTS_MAX):
+                image, change = await self._current_image(), ChangeCatalog()
+                response = await plan(image, change)
+                permissions = self.permissions(caller)
+                limited_owner = None if permissions.is_admin else permissions.principal
+                check_limits(image.catalog, change, limited_owner)
+                if validate_only or not change.ByteSize():
+                    return response
+                change.revision = image.catalog.revision + 1
+                write = ExecuteRequest(alter_catalog=AlterCatalog(change=change))
+                outcome = await self._plane.execute(write, caller=caller)
+                if not outcome.stale_catalog:
+                    with suppress(ServiceError):  # the change is committed in any case
+                        await self._plane.wait_for_version(outcome.version)
+                    return response
+        raise ServiceError(Reason.VERSION_CONFLICT, "the metadata keeps changing; try again")
+
+    async def _current_image(self) -> Image:
+        if not self._plane.in_touch():
+            raise out_of_touch()
+        try:
+            image = await self._plane.read_barrier()
+        except ServiceError as error:
+            raise ServiceError(Reason.UNAVAILABLE, error.message, indeterminate=False) from None
+        if image.metadata_version < ALERTS_VERSION:
+            raise ServiceError(
+                Reason.UNSUPPORTED,
+                f"alerts and saved searches need metadata version {ALERTS_VERSION}, but the "
+                f"cluster has version {image.metadata_version}: upgrade all nodes, and check "
+                "their metadata.version.max",
+            )
+        return image

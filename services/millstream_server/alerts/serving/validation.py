@@ -1,0 +1,175 @@
+"""Checks rules, destinations and saved searches, independently of the cluster's state. No I/O.
+
+Every check raises ServiceError INVALID_REQUEST.
+"""
+
+import math
+import re
+from collections.abc import Sequence
+from copy import deepcopy
+from urllib.parse import urlsplit
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream.v1.saved_search_service_pb2 import SavedSearch
+from millstream.v1.search_service_pb2 import SearchRequest
+from millstream_metadata.topics.topic_name import check_topic_name
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.alerts.serving.limits import ITEM_BYTES_MAX
+from millstream_server.logs.queries.request import check_query, starting_position
+from millstream_server.logs.queries.scope import Scope, names_topic
+from millstream_server.runtime.text.log_topics import LogTopics
+
+DAY_MS = 86_400_000
+_NAME_LENGTH_MAX = 100
+_NAME = rf"[A-Za-z0-9][A-Za-z0-9._-]{{0,{_NAME_LENGTH_MAX - 1}}}"
+_WINDOW_MS = 300_000
+_WINDOW_MS_MIN = 1000
+_WINDOW_DAYS_MAX = 7
+_BASELINE_DAYS_MAX = 30
+_GROUP_FIELDS_MAX = 4
+_FIELD_LENGTH_MAX = 500
+_DESTINATIONS_MAX = 10
+_LABELS_MAX = 20
+_URL_LENGTH_MAX = 2000
+
+
+def invalid(problem: str) -> ServiceError:
+    """Return the error for an invalid request."""
+    return ServiceError(Reason.INVALID_REQUEST, problem)
+
+
+def printable_name(name: str) -> str:
+    """Return a name for an error or the audit log. An invalid name may be a misplaced URL."""
+    return name if re.fullmatch(_NAME, name) else "(invalid name)"
+
+
+def check_name(noun: str, name: str) -> None:
+    """Check the name of a rule or a destination. The error does not quote it."""
+    if not re.fullmatch(_NAME, name):
+        raise invalid(
+            f"the name of a {noun} must begin with a letter or a digit, and can have up to "
+            f"{_NAME_LENGTH_MAX} of the characters a-z A-Z 0-9 . _ -"
+        )
+
+
+def check_url(url: str) -> None:
+    """Check the URL of a destination. The error quotes no part of it."""
+    if len(url) > _URL_LENGTH_MAX:
+        raise invalid(f"the URL can have at most {_URL_LENGTH_MAX} characters")
+    if not re.fullmatch("[!-~]+", url):
+        raise invalid("the URL must have only visible ASCII characters, and no spaces")
+    if not url.lower().startswith(("http://", "https://")):
+        raise invalid("the URL must begin with http:// or https://")
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.port != 0 and re.fullmatch(r"([\w:%-]{1,63}(\.|$))+", parts.hostname or "")
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise invalid("the URL needs a valid host, and a port from 1 to 65535 if it has one")
+
+
+def checked_rule(requested: pb.AlertRule) -> pb.AlertRule:
+    """Check a rule except for its name, and return it with its defaults filled in."""
+    if requested.ByteSize() > ITEM_BYTES_MAX:
+        raise invalid(f"a rule can have at most {ITEM_BYTES_MAX} bytes")
+    rule = deepcopy(requested)
+    for names in (rule.topics, rule.group_by, rule.destinations):
+        names[:] = list(dict.fromkeys(names))
+    if rule.kind == pb.ALERT_KIND_NEW_PATTERN and not rule.query.strip():
+        rule.query = "level>=error"
+    _check_topics(rule.topics)
+    check_query(rule.query)
+    _settle_condition(rule)
+    _settle_periods(rule)
+    _check_groups(rule)
+    _check_notifications(rule)
+    return rule
+
+
+def check_search(search: SavedSearch, now_ms: int) -> None:
+    """Check a saved search."""
+    if search.ByteSize() > ITEM_BYTES_MAX:
+        raise invalid(f"a saved search can have at most {ITEM_BYTES_MAX} bytes")
+    name = search.name
+    if not (0 < len(name) <= _NAME_LENGTH_MAX and name.isprintable() and name == name.strip()):
+        raise invalid(
+            f"the name of a search must have 1 to {_NAME_LENGTH_MAX} printable characters, and no "
+            "space at either end"
+        )
+    _check_topics(search.topics)
+    check_query(search.query)
+    time_range(search.since, search.until, now_ms)
+
+
+def time_range(since: str, until: str, now_ms: int) -> tuple[int | None, int | None]:
+    """Parse a time range as a search does."""
+    position = starting_position(SearchRequest(since=since, until=until), now_ms)
+    return position.since_ms, position.until_ms
+
+
+def _check_topics(entries: Sequence[str]) -> None:
+    Scope(entries, LogTopics())
+    for name in filter(names_topic, entries):
+        try:
+            check_topic_name(name)
+        except ServiceError as error:
+            raise invalid(f"topics: {error.message}") from None
+
+
+def _settle_condition(rule: pb.AlertRule) -> None:
+    from millstream_server.logs.queries.statistics.names import parse_statistic
+
+    if not rule.kind or rule.kind not in pb.AlertKind.values():
+        raise invalid("the kind must be a threshold, silence or a new pattern")
+    if rule.kind != pb.ALERT_KIND_THRESHOLD and (rule.above or rule.statistic):
+        raise invalid("a rule for silence or new patterns cannot have a threshold or a statistic")
+    if not math.isfinite(rule.above):
+        raise invalid("the threshold must be a finite number")
+    statistic = rule.statistic.strip()
+    rule.statistic = "" if statistic in ("count", "count()") else statistic
+    if rule.statistic:
+        try:
+            parse_statistic(rule.statistic)
+        except ValueError as error:
+            raise invalid(f"statistic: {error}") from None
+    elif rule.above < 0:
+        raise invalid("a count is always above a negative threshold; use 0 to fire on any line")
+
+
+def _settle_periods(rule: pb.AlertRule) -> None:
+    rule.window_ms = rule.window_ms or _WINDOW_MS
+    if not _WINDOW_MS_MIN <= rule.window_ms <= _WINDOW_DAYS_MAX * DAY_MS:
+        raise invalid(f"the window must be between one second and {_WINDOW_DAYS_MAX} days")
+    is_grouped_silence = rule.kind == pb.ALERT_KIND_SILENCE and rule.group_by
+    if rule.kind == pb.ALERT_KIND_NEW_PATTERN or is_grouped_silence:
+        rule.baseline_ms = rule.baseline_ms or DAY_MS
+        if not _WINDOW_MS_MIN <= rule.baseline_ms <= _BASELINE_DAYS_MAX * DAY_MS:
+            raise invalid(f"the baseline must be between one second and {_BASELINE_DAYS_MAX} days")
+    elif rule.baseline_ms:
+        raise invalid("only a rule for new patterns, or for silence by group, has a baseline")
+
+
+def _check_groups(rule: pb.AlertRule) -> None:
+    if rule.group_by and rule.kind == pb.ALERT_KIND_NEW_PATTERN:
+        raise invalid("a rule for new patterns fires for each pattern, and cannot group by fields")
+    if len(rule.group_by) > _GROUP_FIELDS_MAX:
+        raise invalid(f"a rule can group by at most {_GROUP_FIELDS_MAX} fields")
+    if not all(0 < len(name) <= _FIELD_LENGTH_MAX for name in rule.group_by):
+        raise invalid(f"the name of a field to group by has 1 to {_FIELD_LENGTH_MAX} characters")
+
+
+def _check_notifications(rule: pb.AlertRule) -> None:
+    if len(rule.destinations) > _DESTINATIONS_MAX:
+        raise invalid(f"a rule can have at most {_DESTINATIONS_MAX} destinations")
+    for name in rule.destinations:
+        check_name("destination", name)
+    if len(rule.labels) > _LABELS_MAX:
+        raise invalid(f"a rule can have at most {_LABELS_MAX} labels")
+    for name, value in sorted(rule.labels.items()):
+        if not (name.isascii() and name.isidentifier()):
+            raise invalid(f"the label {name!r} must match [a-zA-Z_][a-zA-Z0-9_]*, as in Prometheus")
+        if name == "alertname" or name.startswith(("__", "millstream_")):
+            raise invalid(f"the label {name} is reserved")
+        if not value or not value.isprintable():
+            raise invalid(f"the label {name} needs a value without control characters")
