@@ -945,7 +945,7 @@ type SearchStatistic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` is always set.
 	Value *float64 `protobuf:"fixed64,1,opt,name=value,proto3,oneof" json:"value,omitempty"`
-	// The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded.
+	// The exact sum, minimum or maximum in decimal digits, if it is an integer of at least 2^53 in magnitude.
 	LargeInteger string `protobuf:"bytes,2,opt,name=large_integer,json=largeInteger,proto3" json:"large_integer,omitempty"`
 	// Zero if the result is exact. Otherwise, it differs from the true one by at most this share: always for a percentile, and in 99%
 	// of all cases for `distinct`.

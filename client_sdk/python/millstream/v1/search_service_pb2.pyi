@@ -594,7 +594,7 @@ class SearchStatistic(_message.Message):
     value: _builtins.float
     """The result, rounded to a double. Unset if the group has no numbers in the field. `distinct` is always set."""
     large_integer: _builtins.str
-    """The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded."""
+    """The exact sum, minimum or maximum in decimal digits, if it is an integer of at least 2^53 in magnitude."""
     relative_error: _builtins.float
     """Zero if the result is exact. Otherwise, it differs from the true one by at most this share: always for a percentile, and in 99%
     of all cases for `distinct`.

@@ -254,7 +254,7 @@ class SearchSpanRequest(_message.Message):
 
     @_builtins.property
     def series(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Count only these series. Each is the digests of its values, joined. Empty: all series. Version 0.3.0 ignores it."""
+        """Count only these series. Each is the digests of its values, joined with spaces. Empty: all series. Version 0.3.0 ignores it."""
 
     @_builtins.property
     def signatures(self) -> Global___SignatureCounting:
@@ -413,6 +413,7 @@ class SearchSpanResponse(_message.Message):
     PARTIALS_FIELD_NUMBER: _builtins.int
     EXCLUDED_COUNTS_FIELD_NUMBER: _builtins.int
     HAS_MATCHES_FIELD_NUMBER: _builtins.int
+    USAGES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
@@ -464,6 +465,10 @@ class SearchSpanResponse(_message.Message):
         """The sum of the counts that `SearchSpanRequest.series` excluded, with the same keys as `overlaps`, which includes these counts."""
 
     @_builtins.property
+    def usages(self) -> _containers.RepeatedCompositeFieldContainer[Global___ValueUsage]:
+        """The totals of `partials`, for each of their inputs."""
+
+    @_builtins.property
     def signatures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SignatureCount]:
         """The result for `SearchSpanRequest.signatures`."""
 
@@ -488,12 +493,13 @@ class SearchSpanResponse(_message.Message):
         partials: _abc.Iterable[_builtins.bytes] | None = ...,
         excluded_counts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
         has_matches: _builtins.bool = ...,
+        usages: _abc.Iterable[Global___ValueUsage] | None = ...,
         signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
         fields: Global___ScannedFields | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -692,6 +698,36 @@ class ScannedField(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ScannedField: _TypeAlias = ScannedField  # noqa: Y015
+
+@_typing.final
+class ValueUsage(_message.Message):
+    """How many values of a field the statistics could use."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USED_FIELD_NUMBER: _builtins.int
+    SKIPPED_FIELD_NUMBER: _builtins.int
+    EXAMPLE_FIELD_NUMBER: _builtins.int
+    used: _builtins.int
+    """The number of values that were used."""
+    skipped: _builtins.int
+    """The number of values that were skipped."""
+    example: _builtins.str
+    """The start of a skipped value, in quotes."""
+    def __init__(
+        self,
+        *,
+        used: _builtins.int = ...,
+        skipped: _builtins.int = ...,
+        example: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["example", b"example", "skipped", b"skipped", "used", b"used"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ValueUsage: _TypeAlias = ValueUsage  # noqa: Y015
 
 @_typing.final
 class RemainingSpan(_message.Message):

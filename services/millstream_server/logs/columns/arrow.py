@@ -4,7 +4,7 @@ Each field has a typed column. One more column has a JSON object with the notes 
 field, or null if the row has none.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import msgspec
 import numpy as np
@@ -22,7 +22,7 @@ from millstream_server.logs.columns.notes import (
     split_cell,
 )
 from millstream_server.logs.columns.schema import NOTES, Column
-from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
+from millstream_server.logs.columns.table import Cells, FieldTable, Floats, Integers, group_rows
 
 _TYPES = {"text": pa.string(), "integer": pa.int64(), "float": pa.float64()}
 # Further cells of a field in a row group become irregular, so that notes do not store ids.
@@ -59,17 +59,32 @@ def to_arrow(columns: Sequence[Column], table: FieldTable) -> list[pa.Array]:
     return [*arrays, _notes_array(table.row_count, noted)] if columns else []
 
 
-def from_arrow(columns: Sequence[Column], stored: pa.Table) -> FieldTable:
-    """Return the cells of any of a file's columns."""
+def from_arrow(
+    columns: Sequence[Column], stored: pa.Table, as_numbers: Collection[str] = ()
+) -> FieldTable:
+    """Return the cells of any of a file's columns. The fields ``as_numbers`` may use
+    ``FieldTable.numbers``, which saves spelling each distinct number."""
     if not columns:
         return FieldTable(stored.num_rows, {})
     row_notes, texts = _dictionary(stored[NOTES])
     objects = [_decode_notes(text) if isinstance(text, str) else {} for text in texts]
-    cells = {}
+    cells, numbers = {}, {}
     for column in columns:
-        codes, values = _dictionary(stored[column.name])
         note_codes, notes = _numbered([each.get(column.field, NO_NOTE) for each in objects])
         distinct: list[Cell]
+        if column.field in as_numbers and (doubles := _doubles(stored[column.name])) is not None:
+            numbers[column.field], cells[column.field] = (
+                doubles,
+                Cells(np.zeros(len(doubles), np.uint8), [None]),
+            )
+            if notes != [NO_NOTE]:
+                note_codes = note_codes.take(row_notes)
+                is_replaced = np.array([note.irregular or note.text is not None for note in notes])
+                doubles[is_replaced.take(note_codes)] = np.nan
+                distinct = [None, *(joined_cell(None, note) for note in notes)]
+                cells[column.field] = Cells((note_codes + 1) * np.isnan(doubles), distinct)
+            continue
+        codes, values = _dictionary(stored[column.name])
         if notes == [NO_NOTE]:
             distinct = list(map(spelled, values))
         else:
@@ -79,7 +94,7 @@ def from_arrow(columns: Sequence[Column], stored: pa.Table) -> FieldTable:
             distinct = [joined_cell(values[value], notes[note]) for value, note in pairs]
             codes = groups
         cells[column.field] = Cells(codes.astype(np.min_scalar_type(len(distinct))), distinct)
-    return FieldTable(stored.num_rows, cells)
+    return FieldTable(stored.num_rows, cells, numbers)
 
 
 def converted(
@@ -94,7 +109,7 @@ def converted(
     cells = dict(from_arrow(kept, stored).columns)
     row_count = stored.num_rows
     if missing := [field for field in kinds if field not in cells]:
-        row_count, added = extract(missing, lines())
+        row_count, added, _ = extract(missing, lines())
         cells |= added
     return to_arrow(new, FieldTable(row_count, cells))
 
@@ -128,6 +143,21 @@ def _dictionary(chunks: pa.ChunkedArray) -> tuple[Integers, list[Value]]:
             codes[start : start + len(chunk)][rows] = own.take(indexes)
         start += len(chunk)
     return codes, list(known)
+
+
+def _doubles(chunks: pa.ChunkedArray) -> Floats | None:
+    """Return a column with NaN for null, or None if doubles may not hold its values exactly."""
+    if chunks.type not in (pa.int64(), pa.float64()):
+        return None
+    kind = np.int64 if chunks.type == pa.int64() else np.float64
+    doubles, start = np.full(len(chunks), np.nan), 0
+    for chunk in chunks.chunks:
+        if chunk.null_count < len(chunk):
+            rows = _valid_rows(chunk)
+            numbers = np.frombuffer(chunk.buffers()[1], kind, chunk.offset + len(chunk))
+            doubles[start : start + len(chunk)][rows] = numbers[chunk.offset :][rows]
+        start += len(chunk)
+    return None if (np.abs(doubles) >= 2**53).any() else doubles
 
 
 def _valid_rows(array: pa.Array) -> Integers | slice:

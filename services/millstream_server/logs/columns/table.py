@@ -16,6 +16,7 @@ from millstream_server.logs.columns.cells import (
 )
 
 Integers = NDArray[np.integer[Any]]
+Floats = NDArray[np.float64]
 # Up to this many comparisons are faster than a lookup for each row.
 _COMPARISONS_MAX = 8
 
@@ -63,6 +64,8 @@ class FieldTable(NamedTuple):
 
     row_count: int
     columns: Mapping[str, Cells]
+    #: For these fields, a row has either a number here, or NaN and its cell in ``columns``.
+    numbers: Mapping[str, Floats] = {}
 
     def cells(self, field: str) -> Cells:
         """Return the cells of any field. Without a column, they are all irregular."""

@@ -17,6 +17,7 @@ from millstream_server.logs.line.levels import LEVEL
 from millstream_server.logs.queries.language.needs import Need, needs_of
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.language.values import quoted_name
+from millstream_server.logs.queries.statistics.partial import plan_for
 
 _NEEDS_MAX = 16
 _NAME_LENGTH_MAX = 500
@@ -48,7 +49,8 @@ class Diagnosis:
     """Collects the evidence from the scans of one search."""
 
     def __init__(self, query: Term | None, counting: search_pb.SearchCounting) -> None:
-        needs = dict.fromkeys(needs_of(query, counting.fields))
+        counted = [*counting.fields, *plan_for(*counting.statistics).fields]
+        needs = dict.fromkeys(needs_of(query, counted))
         usable = (need for need in needs if len(need.name) <= _NAME_LENGTH_MAX)
         self._probes = {need: need.probe for need in islice(usable, _NEEDS_MAX)}
         self._interprets_lines = query is not None or bool(counting.fields)
@@ -112,6 +114,11 @@ class Diagnosis:
                 is_open = any(probe in self._topics[name].open for name in named or self._topics)
                 subject = _subject(named, is_certain=is_complete and not is_open)
                 self._unmet[need, named] = f"{subject} {self._predicate(need)}"
+
+    @property
+    def explained_fields(self) -> set[str]:
+        """The fields that the warnings concern."""
+        return {need.name for need, _ in self._unmet}
 
     @property
     def warnings(self) -> list[str]:

@@ -5,9 +5,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.logs.queries.language.foreign_syntax import Hint
 from millstream_server.logs.queries.language.parser import QueryError, hints_about
 from millstream_server.logs.queries.position import Position
+from millstream_server.logs.queries.statistics.partial import plan_for
 from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 _COUNT_FIELDS_MAX = 4
+_STATISTICS_MAX = 16
+_TOP_MAX = 10_000
 _FIELD_LENGTH_MAX = 500
 _TIME_LENGTH_MAX = 100
 _TIME_MS_MAX = 1 << 62
@@ -50,6 +53,20 @@ def _check_counting(request: pb.SearchRequest) -> None:
         raise _invalid(f"count: at most {_COUNT_FIELDS_MAX} fields can be combined")
     if not all(0 < len(name) <= _FIELD_LENGTH_MAX for name in fields):
         raise _invalid(f"count: a field name has 1 to {_FIELD_LENGTH_MAX} characters")
+    _check_statistics(request.count)
+
+
+def _check_statistics(count: pb.SearchCounting) -> None:
+    if len(count.statistics) > _STATISTICS_MAX:
+        raise _invalid(f"statistics: at most {_STATISTICS_MAX} can be combined")
+    try:
+        plan_for(*count.statistics)
+    except ValueError as error:
+        raise _invalid(f"statistics: {error}") from None
+    if count.top > _TOP_MAX:
+        raise _invalid(f"top: must be at most {_TOP_MAX}")
+    if count.top_by not in ("", "count", *count.statistics):
+        raise _invalid("top_by: must be `count` or one of the statistics, in the same spelling")
 
 
 def _time_ms(field: str, text: str, now_ms: int) -> int | None:

@@ -73,7 +73,8 @@ class Search:
         if not request.cursor:  # Any broker may have to scan for the search, or to continue it.
             position.sort_by_nanos = context.routing.image.metadata_version >= FINE_ORDER_VERSION
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
-        self._totals = Totals(request.count.fields, context.memory_bytes)
+        self._totals = Totals(request.count, context.memory_bytes)
+        self._result_warnings: list[str] = []
         self._aggregation = aggregation or self._totals
         self._needs_new_leaders = aggregation is not None or bool(request.count.statistics)
         self._diagnosis = Diagnosis(parse_query(request.query), request.count)
@@ -116,16 +117,32 @@ class Search:
             if offsets is not None:
                 partition.narrow(offsets.start_offset, offsets.end_offset)
             partition.finish_if_before(self._position.since_ms)
-        async with aclosing(self._round(unfinished, stored=True)) as responses:
+        async with aclosing(self._stored_rounds(unfinished)) as responses:
             async for response in responses:
                 yield response
         # A search that continues from a cursor knows nothing about the lines before it.
         self._diagnosis.conclude(is_complete=self._merge.is_done and not self._request.cursor)
         self._no_hits.conclude(is_complete=self._merge.is_done and not self._failures())
         for counts in self._totals.pieces():
-            yield self._response(counts=counts)
+            if counts:
+                yield self._response(counts=counts)
             await asyncio.sleep(0)
+        self._result_warnings += self._totals.warnings(self._diagnosis.explained_fields)
         yield self._response()
+
+    async def _stored_rounds(self, ranges: Sequence[PartitionRange]) -> _Responses:
+        """Search the stored records, and the same offsets again if a count needs that."""
+        start_offsets = [partition.start_offset for partition in ranges]
+        while True:
+            async with aclosing(self._round(ranges, stored=True)) as responses:
+                async for response in responses:
+                    yield response
+            if not self._totals.needs_second_scan:
+                return
+            for _ in self._totals.begin_second_scan():
+                await asyncio.sleep(0)
+            for partition, start_offset in zip(ranges, start_offsets, strict=True):
+                partition.start_offset = start_offset
 
     async def _follow(self) -> _Responses:
         position, self._hits_left = self._position, _NO_LIMIT
@@ -303,7 +320,7 @@ class Search:
         is_counting = self._request.HasField("count")
         if not (is_counting or position.following):
             merge.note_progress()
-        warnings = self._diagnosis.warnings
+        warnings = self._diagnosis.warnings + self._result_warnings
         progress = search_pb.SearchProgress(
             partitions_total=len(position.ranges),
             partitions_done=sum(
@@ -319,6 +336,8 @@ class Search:
             until_ms=position.until_ms,
             hints=[*(hint.text for hint in self._hints), *self._no_hits.hints, *warnings],
             warnings=warnings,
+            cut=self._totals.cut,
+            supports_statistics=is_counting,
             negated_hints=[hint.text for hint in self._hints if hint.is_negated],
             transaction_hints=_transaction_hints(position.ranges),
         )

@@ -1,6 +1,8 @@
 """Counts lines by their columns or summaries, with the same results as ``Counts.add``. No I/O."""
 
-from collections import Counter
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import compress
 
 import numpy as np
 
@@ -10,7 +12,9 @@ from millstream_server.logs.columns.summaries import CountSummaries
 from millstream_server.logs.columns.table import Cells, FieldTable, Integers, group_rows
 from millstream_server.logs.queries.language.groups import label_of
 from millstream_server.logs.queries.language.terms import Term
-from millstream_server.logs.queries.scanning.counts import Groups, bucket_start_ms
+from millstream_server.logs.queries.scanning.counts import Group, Groups, bucket_start_ms
+from millstream_server.logs.queries.statistics.columns import partials_of
+from millstream_server.logs.queries.statistics.partial import Partial, Plan, plan_for
 
 
 def count_rows(
@@ -53,7 +57,7 @@ def countable_rows(
     """Return the wanted rows that match and whose labels are known, and those that may match."""
     certain, possible = (wanted, wanted) if query is None else query.decide(table)
     countable = wanted & certain
-    for field in count.fields:
+    for field in (*count.fields, *plan_for(*count.statistics).fields):
         countable &= ~table.cells(field).irregular()
     return countable, wanted & possible
 
@@ -65,7 +69,8 @@ def groups_of(
     weights: Integers | None,
     count: SearchCounting,
 ) -> Groups:
-    """Count some countable rows. With ``weights``, each row stands for that many lines."""
+    """Count some countable rows. With ``weights``, which exclude statistics, each row stands for
+    that many lines."""
     rows = np.flatnonzero(counted)
     columns = [table.cells(field) for field in count.fields]
     keys = [cells.codes.take(rows) for cells in columns]
@@ -78,10 +83,29 @@ def groups_of(
     times_ms = [0] * len(examples) if sort_ms is None else sort_ms[examples].tolist()
     labels = [_labels(cells, examples) for cells in columns]
     interval_ms, origin_ms = count.interval_ms, count.origin_ms
-    groups: Groups = Counter()
+    groups, numbered = Groups(), []
     for total, time_ms, *values in zip(totals, times_ms, *labels, strict=True):
-        groups[bucket_start_ms(time_ms, interval_ms, origin_ms), tuple(values)] += int(total)
+        numbered.append(group := (bucket_start_ms(time_ms, interval_ms, origin_ms), tuple(values)))
+        groups[group] = groups.get(group, 0) + int(total)
+    if count.statistics and groups:
+        plan = plan_for(*count.statistics)
+        groups.partials = partial(_partials, plan, table, rows, row_groups, numbered)
     return groups
+
+
+def _partials(
+    plan: Plan,
+    table: FieldTable,
+    rows: Integers,
+    row_groups: Integers,
+    groups: list[Group],
+    is_wanted: Callable[[Group], bool],
+) -> Iterable[tuple[Group, Partial]]:
+    if not all(wanted := list(map(is_wanted, groups))):
+        kept = np.array(wanted).take(row_groups)
+        rows, row_groups = rows[kept], (np.cumsum(wanted) - 1).take(row_groups[kept])
+        groups = list(compress(groups, wanted))
+    return zip(groups, partials_of(plan, table, rows, row_groups, len(groups)), strict=True)
 
 
 def _labels(cells: Cells, rows: Integers) -> list[str]:

@@ -11,6 +11,7 @@ from millstream_server.logs.queries.scanning.column_counts import countable_rows
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Groups
 from millstream_server.logs.queries.scanning.source import Candidate
+from millstream_server.logs.queries.statistics.partial import plan_for
 
 
 class Window:
@@ -25,6 +26,7 @@ class Window:
     ) -> None:
         query, self._count = compiled(request.query)[0], request.count
         named = [condition.field.name for condition in query.conditions()] if query else []
+        named += plan_for(*request.count.statistics).fields
         lines = Lines([each[4][3] for each in candidates], [each[4][4] for each in candidates])
         self._table = table = extract([*named, *request.count.fields], lines, only_plain_json=True)
         try:

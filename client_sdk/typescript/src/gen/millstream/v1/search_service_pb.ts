@@ -620,7 +620,7 @@ export type SearchStatistic = Message<"millstream.v1.SearchStatistic"> & {
   value?: number;
 
   /**
-   * The exact result in decimal digits, if it is an integer of at least 2^53 in magnitude, which `value` may have rounded.
+   * The exact sum, minimum or maximum in decimal digits, if it is an integer of at least 2^53 in magnitude.
    *
    * @generated from field: string large_integer = 2;
    */

@@ -8,18 +8,21 @@ import numpy as np
 from millstream.v1.search_service_pb2 import SearchCounting
 from millstream_server.logs.columns.cells import Mask
 from millstream_server.logs.columns.summaries import CountSummaries
+from millstream_server.logs.columns.table import FieldTable
 from millstream_server.logs.queries.scanning.column_counts import count_rows, count_summaries
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Groups
 from millstream_server.logs.queries.scanning.sealed.rows import is_in_offsets, is_in_times, within
 from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegment
 from millstream_server.logs.queries.scanning.source import Selection
+from millstream_server.logs.queries.statistics.partial import plan_for
 from millstream_server.sealing.rows import schema
 
 # Each read has a fixed cost, so the columns of several row groups are read together.
 _GROUPS_PER_READ = 8
 # The counts of one step must fit into a response, and the broker adds them on its event loop.
 _LABELS_MAX = 10_000
+_MEASURED_VALUES_MAX = 500_000
 
 #: The last of some row groups, and their counts. None: the lines of this row group are needed.
 Step = tuple[int, Groups | None]
@@ -32,9 +35,21 @@ def fields_of(selection: Selection) -> set[str]:
     return names.union(() if selection.counting is None else selection.counting.fields)
 
 
+def counted_table(segment: SearchedSegment, groups: list[int], selection: Selection) -> FieldTable:
+    """Return the columns that a count needs. Only its statistics can do without cells."""
+    assert selection.counting is not None
+    plan = plan_for(*selection.counting.statistics)
+    names = fields_of(selection)
+    names.update(source.field.name for source in plan.inputs if source.is_distinct)
+    return segment.fields(groups, names.union(plan.fields), as_numbers=set(plan.fields) - names)
+
+
 def fits(counts: Groups, count: SearchCounting) -> bool:
     """True if the counts are few enough for one step of a scan."""
-    return len(counts) * max(1, len(count.fields)) <= _LABELS_MAX
+    inputs = len(plan_for(*count.statistics).inputs)
+    if inputs and inputs * counts.total() > _MEASURED_VALUES_MAX:
+        return False
+    return len(counts) * max(1, len(count.fields) + inputs) <= _LABELS_MAX
 
 
 class GroupCounter:
@@ -46,13 +61,16 @@ class GroupCounter:
         self._selection = selection
         self._count = selection.counting
         self._term = compiled(selection.query)[0]
-        self._fields = fields_of(selection)
         # If some row groups have lines that must be parsed, the next ones probably do too.
         self._columns_suffice = True
 
     def steps(self, groups: list[int]) -> Iterator[Step]:
         """Divide the row groups into steps, in the given order."""
-        if not groups or (summaries := self._segment.count_summaries()) is None:
+        if (
+            not groups
+            or self._count.statistics
+            or (summaries := self._segment.count_summaries()) is None
+        ):
             yield from self._by_columns(groups)
             return
         counts, done = self._summarized(summaries, groups)
@@ -95,7 +113,7 @@ class GroupCounter:
             self._selection.times_ms,
         )
         stored = [segment.groups[group] for group in run]
-        table, sort_ms = segment.fields(run, self._fields), None
+        table, sort_ms = counted_table(segment, run, self._selection), None
         wanted = np.ones(table.row_count, bool)
         if not all(is_in_offsets(group, offsets) for group in stored):
             wanted &= within(segment.numbers(run, schema.OFFSET), offsets)

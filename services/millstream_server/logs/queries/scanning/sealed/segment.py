@@ -68,12 +68,14 @@ class SearchedSegment:
         """Return a record column of integers."""
         return numbers_of(self.read(groups, (name,))[name])
 
-    def fields(self, groups: Sequence[int], names: Collection[str]) -> FieldTable:
-        """Return the cells of those fields that have a column."""
+    def fields(
+        self, groups: Sequence[int], names: Collection[str], as_numbers: Collection[str] = ()
+    ) -> FieldTable:
+        """Return the cells of those fields that have a column, as ``from_arrow`` does."""
         if not (columns := self.columns_for(names)):
             return FieldTable(sum(self.groups[group].row_count for group in groups), {})
         arrays = self.read(groups, stored_names(columns))
-        return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]))
+        return from_arrow(columns, pa.Table.from_arrays([*arrays.values()], [*arrays]), as_numbers)
 
     def columns_for(self, names: Collection[str]) -> list[Column]:
         """Return the columns that the file has for some fields."""

@@ -10,7 +10,12 @@ from functools import partial
 from millstream_server.logs.queries.scanning.column_counts import count_rows
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Groups
-from millstream_server.logs.queries.scanning.sealed.counting import GroupCounter, fields_of, fits
+from millstream_server.logs.queries.scanning.sealed.counting import (
+    GroupCounter,
+    counted_table,
+    fields_of,
+    fits,
+)
 from millstream_server.logs.queries.scanning.sealed.rows import (
     GroupRows,
     is_in_offsets,
@@ -131,7 +136,7 @@ class SealedSource:
         rows, count = self._rows(number), selection.counting
         assert count is not None
         term, prefilter = compiled(selection.query)
-        table = self._segment.fields([number], fields_of(selection))
+        table = counted_table(self._segment, [number], selection)
         wanted = rows.selected(selection.offsets, selection.times_ms)
         sort_ms = rows.sort_ms if count.interval_ms else None
         counts, left = count_rows(table, wanted, sort_ms, term, count)

@@ -1,0 +1,1 @@
+"""Holds and ranks the groups of a count in bounded memory, for ``totals``."""

@@ -1,0 +1,42 @@
+"""Divides long work into steps, between which the caller lets its event loop run."""
+
+import heapq
+from collections.abc import Generator
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+_Sorted = TypeVar("_Sorted", bound=tuple[Any, ...])
+#: Yields after each step, and then returns a result.
+Steps = Generator[None, None, T]
+
+_STEP_BYTES = 64 * 1024
+# A group takes about as long as this many bytes of its partial statistics.
+_GROUP_BYTES = 200
+_SORTED_PER_STEP = 2000
+
+
+class Pace:
+    """Measures the work of the current step."""
+
+    def __init__(self) -> None:
+        self._bytes = 0
+
+    def ends_step(self, partial_bytes: int = 0) -> bool:
+        """Note the work for one group, and return True if the step is complete."""
+        steps, self._bytes = divmod(self._bytes + _GROUP_BYTES + partial_bytes, _STEP_BYTES)
+        return steps > 0
+
+
+def sorted_in_steps(items: list[_Sorted]) -> Steps[list[_Sorted]]:
+    """Sort tuples."""
+    if len(items) <= _SORTED_PER_STEP:
+        return sorted(items)
+    runs, result = [], []
+    for start in range(0, len(items), _SORTED_PER_STEP):
+        runs.append(sorted(items[start : start + _SORTED_PER_STEP]))
+        yield
+    for item in heapq.merge(*runs):
+        result.append(item)
+        if not len(result) % _SORTED_PER_STEP:
+            yield
+    return result

@@ -1,0 +1,42 @@
+"""Parses the names of statistics, such as ``p95(duration_ms)``."""
+
+import re
+from fractions import Fraction
+from typing import NamedTuple
+
+_CALL = re.compile(r'([\w.]+)\s*\(\s*+(?:"((?:[^"\\]|\\.)+)"\s*|([^"(),]+))\)')
+_PERCENTILE = re.compile(r"p([0-9]+(?:\.[0-9]+)?)")
+_FUNCTIONS = ("sum", "avg", "min", "max", "distinct")
+_LENGTH_MAX = 500
+
+
+class Statistic(NamedTuple):
+    """A function of the values of a field."""
+
+    #: sum, avg, min, max, distinct or percentile
+    function: str
+    field: str
+    #: The share of the values that do not exceed a percentile.
+    share: Fraction = Fraction(0)
+
+
+def parse_statistic(text: str) -> Statistic:
+    """Return the statistic with a name. Raises ValueError with a message for users."""
+    if len(text) > _LENGTH_MAX:
+        raise ValueError(f"a statistic has at most {_LENGTH_MAX} characters")
+    if text.partition("(")[0].strip().lower() == "count":
+        raise ValueError(f"leave out {text!r}, because every group has its count")
+    if not (call := _CALL.fullmatch(text.strip())):
+        raise ValueError(f"{text!r} must be a function of one field, such as p95(duration_ms)")
+    function = call[1].lower()
+    field = re.sub(r'\\(["\\])', r"\1", call[2]) if call[2] else call[3].strip()
+    if function in _FUNCTIONS:
+        return Statistic(function, field)
+    if not (percentile := _PERCENTILE.fullmatch("p50" if function == "median" else function)):
+        raise ValueError(
+            f"{text!r} has an unknown function; use {', '.join(_FUNCTIONS)}, median, "
+            "or a percentile such as p95"
+        )
+    if (share := Fraction(percentile[1]) / 100) > 1:
+        raise ValueError(f"{text!r} must have a percentile from p0 to p100, such as p99.9")
+    return Statistic("percentile", field, share)
