@@ -22,11 +22,11 @@ _decode_dict = msgspec.json.Decoder(dict[str, Any], float_hook=Number).decode
 
 
 def decode_objects(
-    values: Sequence[bytes], keys: set[str] | None
+    values: Sequence[bytes], keys: set[str] | None, *, as_dicts: bool = False
 ) -> tuple[Objects, NDArray[np.intp]]:
     """Return the objects whose members with these keys, or else with any key, are certainly right.
     Also returns the indexes of their lines."""
-    objects, failed = _as_structs(values) or _as_dicts(values)
+    objects, failed = (None if as_dicts else _as_structs(values)) or _as_dicts(values)
     objects, indexes = objects.without(failed), np.delete(np.arange(len(values)), list(failed))
     if failed:
         values = list(map(values.__getitem__, indexes.tolist()))

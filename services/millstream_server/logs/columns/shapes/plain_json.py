@@ -1,5 +1,6 @@
 """Finds the lines that are JSON objects with all their fields as members."""
 
+import re
 from collections.abc import Iterator, Sequence
 from itertools import compress, count
 from typing import Any
@@ -10,13 +11,15 @@ from numpy.typing import NDArray
 
 from millstream_server.logs.columns.shapes.decoding import decode_objects
 from millstream_server.logs.columns.shapes.objects import MISSING, Objects
-from millstream_server.logs.line.fields import NESTED, Field
+from millstream_server.logs.line.fields import NESTED, Field, Fields
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS, texts_with_layers
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, rank_of
 
 # A field may depend on these members, besides those with its own names.
 _SHARED_KEYS = {*NESTED, *MESSAGE_KEYS, *CODED_LEVELS, *DEFAULT_LEVEL_KEYS}
+# Finds pairs, JSON, stack traces and invisible characters.
+_FIELD_SIGN = re.compile(r"[={\r\n\ufeff]").search
 _AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 
@@ -29,6 +32,21 @@ def plain_objects(
     objects, indexes = decode_objects(values, keys)
     layered = {*_wrappers(objects), *_with_fields_in_message(fields, objects)}
     return objects.without(layered), np.delete(indexes, list(layered))
+
+
+def single_layer_objects(values: Sequence[bytes]) -> tuple[Sequence[Fields], list[int]]:
+    """Return the objects and the indexes of the lines whose message supplies no field at all, and
+    is shown unchanged."""
+    objects, indexes = decode_objects(values, None, as_dicts=True)
+    layered = set(_wrappers(objects))
+    for key in objects.keys.intersection(MESSAGE_KEYS):
+        messages = objects.inputs(key)
+        texts = {text for text in set(messages) if type(text) is str}
+        doubtful = set(filter(_FIELD_SIGN, texts))
+        doubtful.update(texts_with_layers(texts - doubtful))
+        if doubtful:
+            layered.update(compress(count(), map(doubtful.__contains__, messages)))
+    return objects.without(layered).objects, np.delete(indexes, list(layered)).tolist()
 
 
 def _wrappers(objects: Objects) -> Iterator[int]:

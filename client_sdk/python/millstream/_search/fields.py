@@ -1,0 +1,139 @@
+"""Lists the fields of the lines that match a query."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Unpack
+
+from millstream._client.options import ClientOptions
+from millstream._search.listing import Listing, OnProgress
+from millstream._search.request import Time, fields_request
+from millstream.v1 import search_fields_pb2 as pb
+
+
+@dataclass(frozen=True, slots=True)
+class FieldValue:
+    """A value of a field. Values are grouped and abbreviated as in ``search_counts``."""
+
+    value: str
+    #: The number of lines with this value.
+    count: int
+    #: The true number is at most this much higher than ``count``.
+    count_error: int
+    #: The query ``(QUERY) CONDITION`` finds exactly the lines with this value.
+    condition: str
+
+
+@dataclass(frozen=True, slots=True)
+class FieldSummary:
+    """One field of the matching lines."""
+
+    #: The name, as ``search_counts`` takes it.
+    name: str
+    #: The name as a query spells it, in quotes if necessary.
+    query_name: str
+    #: Among ``string``, ``number``, ``boolean``, ``null`` and ``array``, the most frequent first.
+    types: tuple[str, ...]
+    #: The number of lines in which the field has a value other than null.
+    lines: int
+    #: The true number is at most this much higher than ``lines``. Zero unless fields were omitted.
+    lines_error: int
+    #: ``lines`` as a share of all matching lines, from 0 to 1.
+    coverage: float
+    #: The most frequent values.
+    values: tuple[FieldValue, ...]
+    #: The number of distinct values. It is a lower bound unless ``count_error`` is zero.
+    distinct_values: int
+    #: Zero unless rare values were discarded. No value lost more than this number of lines.
+    count_error: int
+
+
+@dataclass(frozen=True, slots=True)
+class FieldList:
+    """The result of ``search_fields``. Iterating yields its fields."""
+
+    #: Sorted by descending coverage, and then by name.
+    fields: tuple[FieldSummary, ...]
+    #: The number of matching lines.
+    total_lines: int
+    #: Zero if all fields are listed. Otherwise, no omitted field is in more lines than this.
+    omitted_field_lines: int
+
+    def __iter__(self) -> Iterator[FieldSummary]:
+        """Yield the fields."""
+        return iter(self.fields)
+
+    def __len__(self) -> int:
+        """Return the number of fields."""
+        return len(self.fields)
+
+
+def search_fields(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    since: Time | None = None,
+    until: Time | None = None,
+    top: int = 5,
+    fields: str | Iterable[str] = (),
+    value_contains: str = "",
+    on_progress: OnProgress = None,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> FieldList:
+    """List the fields of the lines that match a query, with their most frequent values.
+
+    The brokers read every matching line, and list up to 1,000 fields. The other arguments and the
+    errors are those of ``search_counts``.
+
+    Args:
+        top: The number of values for each field, up to 1,000. With zero, no values are counted.
+        fields: List only these fields.
+        value_contains: Count only the values that contain this text, in any letter case.
+    """
+    request = fields_request(
+        topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
+    )
+    responses = Listing(request, allow_partial=allow_partial).run(on_progress, settings)
+    return _list_from_proto(responses[-1].list)
+
+
+async def async_search_fields(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    since: Time | None = None,
+    until: Time | None = None,
+    top: int = 5,
+    fields: str | Iterable[str] = (),
+    value_contains: str = "",
+    on_progress: OnProgress = None,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> FieldList:
+    """Like ``search_fields``, but for asyncio."""
+    request = fields_request(
+        topics, query, since=since, until=until, top=top, fields=fields, part=value_contains
+    )
+    responses = await Listing(request, allow_partial=allow_partial).run_async(on_progress, settings)
+    return _list_from_proto(responses[-1].list)
+
+
+def _list_from_proto(listed: pb.FieldList) -> FieldList:
+    fields = tuple(
+        FieldSummary(
+            name=field.name,
+            query_name=field.query_name,
+            types=tuple(field.types),
+            lines=field.lines,
+            lines_error=field.lines_error,
+            coverage=field.lines / listed.total_lines,
+            values=tuple(
+                FieldValue(value.value, value.count, value.count_error, value.condition)
+                for value in field.values
+            ),
+            distinct_values=field.distinct_values,
+            count_error=field.count_error,
+        )
+        for field in listed.fields
+    )
+    return FieldList(fields, listed.total_lines, listed.omitted_field_lines)

@@ -1,0 +1,1 @@
+"""Lists the fields of the lines that match a query, with their most frequent values."""

@@ -1,0 +1,96 @@
+"""Turns many objects into columns of their values, without running Python code for each value."""
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import chain, repeat
+from typing import Any, NamedTuple
+
+from millstream_server.logs.line.fields import NESTED, as_text
+from millstream_server.logs.line.layers import MESSAGE
+
+NAME_LENGTH_MAX = 200
+
+
+class Part(NamedTuple):
+    """A part of a record that has fields, such as a layer or the headers."""
+
+    #: Differs between the parts of one record.
+    place: Hashable
+    #: False if numbers are written as text.
+    has_types: bool = False
+    #: These names, and the names within them, only repeat other fields.
+    duplicates: tuple[str, ...] = ()
+
+
+class Member(NamedTuple):
+    """The values of one type that some lines have in the same place."""
+
+    part: Part
+    path: tuple[str, ...]
+    #: The name under which a query finds the values.
+    name: str
+    rows: Sequence[int]
+    #: One for each row. Booleans are converted to text.
+    values: Sequence[Any]
+    kind: type
+    #: The class of the outermost list around the values. Within a list, rows may repeat.
+    within: type | None = None
+
+    @property
+    def is_duplicate(self) -> bool:
+        """True if the part's format shows these values under another name."""
+        return any(f"{self.name}.".startswith(f"{name}.") for name in self.part.duplicates)
+
+
+def members_of(part: Part, rows: Sequence[int], objects: Sequence[Any]) -> Iterator[Member]:
+    """Yield the innermost members of one object for each row. A member whose name is already too
+    long is not opened."""
+    pending = [Member(part, (), "", rows, objects, dict)]
+    while pending:
+        member = pending.pop()
+        if len(member.name) > NAME_LENGTH_MAX:
+            yield member
+        elif member.kind is dict:
+            pending += _in_objects(member)
+        elif issubclass(member.kind, list):
+            pending += _in_lists(member)
+        elif member.kind is bool:
+            yield member._replace(values=list(map(as_text, member.values)))
+        else:
+            yield member
+
+
+def _in_objects(outer: Member) -> Iterator[Member]:
+    part, path, within = outer.part, outer.path, outer.within
+    is_root = not path or (len(path) == 1 and path[0] in NESTED)
+    prefix = "" if is_root or (path == (MESSAGE,) and not within) else f"{outer.name}."
+    for keys, rows, objects in _grouped(map(tuple, outer.values), outer.rows, outer.values):
+        for key, column in zip(keys, zip(*map(dict.values, objects), strict=True), strict=True):
+            for kind, own_rows, values in _by_type(rows, column):
+                yield Member(part, (*path, key), prefix + key, own_rows, values, kind, within)
+
+
+def _in_lists(outer: Member) -> Iterator[Member]:
+    rows = list(chain.from_iterable(map(repeat, outer.rows, map(len, outer.values))))
+    within = outer.within or outer.kind
+    for kind, own_rows, values in _by_type(rows, list(chain.from_iterable(outer.values))):
+        yield outer._replace(rows=own_rows, values=values, kind=kind, within=within)
+
+
+_Group = tuple[Any, Sequence[int], Sequence[Any]]
+
+
+def _by_type(rows: Sequence[int], values: Sequence[Any]) -> Iterable[_Group]:
+    if len(kinds := set(map(type, values))) == 1:
+        return [(kinds.pop(), rows, values)]
+    return _grouped(map(type, values), rows, values)
+
+
+def _grouped(
+    keys: Iterable[Hashable], rows: Sequence[int], values: Sequence[Any]
+) -> Iterator[_Group]:
+    groups = defaultdict(list)
+    for index, key in enumerate(keys):
+        groups[key].append(index)
+    for key, indexes in groups.items():
+        yield key, [rows[index] for index in indexes], [values[index] for index in indexes]
