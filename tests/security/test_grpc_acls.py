@@ -36,6 +36,7 @@ CASES = {
     "ListOffsets": ({"queries": [{"topic": "a"}]}, [("DESCRIBE", A)]),
     "DeleteRecords": ({"deletions": [{"topic": "a", "before_offset": 0}]}, [("DELETE", A)]),
     "DescribeLogDirs": ({}, SEE_CLUSTER),
+    "ListFields": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "Search": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "WriteLines": ({"topic": "a"}, [("WRITE", A)]),
     "Export": (LOGS, [("WRITE", A)]),

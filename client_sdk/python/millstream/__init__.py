@@ -86,6 +86,13 @@ if TYPE_CHECKING:
     from millstream._producer.sync_producer import Producer
     from millstream._search.async_search import AsyncSearch, async_search, async_search_counts
     from millstream._search.core_fields import CoreFields
+    from millstream._search.fields import (
+        FieldList,
+        FieldSummary,
+        FieldValue,
+        async_search_fields,
+        search_fields,
+    )
     from millstream._search.results import (
         SearchCount,
         SearchFailure,
@@ -168,6 +175,13 @@ _MODULES = {
     "_producer.sync_producer": ("Producer",),
     "_search.async_search": ("AsyncSearch", "async_search", "async_search_counts"),
     "_search.core_fields": ("CoreFields",),
+    "_search.fields": (
+        "FieldList",
+        "FieldSummary",
+        "FieldValue",
+        "async_search_fields",
+        "search_fields",
+    ),
     "_search.results": (
         "SearchCount",
         "SearchFailure",
@@ -206,6 +220,9 @@ __all__ = [
     "CreatedToken",
     "DeliveryCallback",
     "Durability",
+    "FieldList",
+    "FieldSummary",
+    "FieldValue",
     "GroupChange",
     "GroupDescription",
     "GroupLag",
@@ -259,8 +276,10 @@ __all__ = [
     "__version__",
     "async_search",
     "async_search_counts",
+    "async_search_fields",
     "search",
     "search_counts",
+    "search_fields",
 ]
 __all__ += _errors.__all__
 

@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
+from millstream.v1.search_fields_pb2 import ListFieldsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
@@ -116,6 +117,17 @@ class BrokerServicer:
                 async for response in responses:
                     yield response
 
+    async def list_fields(
+        self, request: ListFieldsRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.ListFieldsResponse]:
+        """Yield the fields of the records that match a query."""
+        from millstream_server.logs.queries.fields.call import list_fields
+
+        with self._open_stream("search"):
+            async with aclosing(list_fields(self._searches, request, caller)) as responses:
+                async for response in responses:
+                    yield response
+
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""
         return await self._publishing.publish(request, caller)
@@ -169,7 +181,7 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
     return topics([request.topic])
 
 
-def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
+def _searched_topics(request: search_pb.SearchRequest | ListFieldsRequest) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
     named = topics(entry for entry in request.topics if names_topic(entry))
@@ -241,6 +253,14 @@ SEARCH_SERVICE = Service(
     Row(
         "Search",
         BrokerServicer.search,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+    Row(
+        "ListFields",
+        BrokerServicer.list_fields,
         Operation.READ,
         _searched_topics,
         api="search",

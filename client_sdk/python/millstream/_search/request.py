@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from millstream._errors import InvalidRequestError
 from millstream._search.core_fields import EPOCH
 from millstream.v1 import search_service_pb2 as pb
+from millstream.v1.search_fields_pb2 import ListFieldsRequest
 
 #: A point in time, an age, milliseconds since the Unix epoch, or text that the broker parses.
 Time = datetime | timedelta | int | str
@@ -61,6 +62,29 @@ def counts_request(
         origin_ms = _milliseconds(origin) if isinstance(origin, datetime) else origin
         request.count.origin_ms = _integer("origin", origin_ms, None, "a datetime or milliseconds")
     return request
+
+
+def fields_request(
+    topics: str | Iterable[str],
+    query: str,
+    *,
+    since: Time | None,
+    until: Time | None,
+    top: int,
+    fields: str | Iterable[str],
+    part: str,
+) -> ListFieldsRequest:
+    """Return the request of a listing of fields. Raises InvalidRequestError."""
+    search = _request(topics, query, since, until)
+    return ListFieldsRequest(
+        topics=search.topics,
+        query=search.query,
+        since=search.since,
+        until=search.until,
+        top=min(_integer("top", top, 0, "a number of values"), (1 << 32) - 1),
+        fields=_texts("fields", fields),
+        value_contains=_text("value_contains", part),
+    )
 
 
 def _request(

@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from millstream.v1 import search_fields_pb2 as millstream_dot_v1_dot_search__fields__pb2
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 GRPC_GENERATED_VERSION = '1.75.1'
@@ -40,6 +41,11 @@ class SearchServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_search__service__pb2.SearchRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_search__service__pb2.SearchResponse.FromString,
                 _registered_method=True)
+        self.ListFields = channel.unary_stream(
+                '/millstream.v1.SearchService/ListFields',
+                request_serializer=millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.FromString,
+                _registered_method=True)
 
 
 class SearchServiceServicer(object):
@@ -60,6 +66,14 @@ class SearchServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListFields(self, request, context):
+        """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+        failures as `Search` does.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SearchServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -67,6 +81,11 @@ def add_SearchServiceServicer_to_server(servicer, server):
                     servicer.Search,
                     request_deserializer=millstream_dot_v1_dot_search__service__pb2.SearchRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_search__service__pb2.SearchResponse.SerializeToString,
+            ),
+            'ListFields': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListFields,
+                    request_deserializer=millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -97,6 +116,33 @@ class SearchService(object):
             '/millstream.v1.SearchService/Search',
             millstream_dot_v1_dot_search__service__pb2.SearchRequest.SerializeToString,
             millstream_dot_v1_dot_search__service__pb2.SearchResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListFields(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/millstream.v1.SearchService/ListFields',
+            millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.SerializeToString,
+            millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.FromString,
             options,
             channel_credentials,
             insecure,

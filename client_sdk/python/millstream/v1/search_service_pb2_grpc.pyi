@@ -5,6 +5,7 @@ Searching topics for log lines."""
 
 from collections import abc as _abc
 from grpc import aio as _aio
+from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
 import abc as _abc_1
 import grpc as _grpc
@@ -43,6 +44,10 @@ class SearchServiceStub:
     search.max.concurrent searches. It fails with INVALID_REQUEST if the query has a syntax error. In that case,
     `ErrorInfo.metadata` has the key `position`, which is the number of characters in the query before the error.
     """
+    ListFields: _grpc.UnaryStreamMultiCallable[_search_fields_pb2.ListFieldsRequest, _search_service_pb2.ListFieldsResponse]
+    """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+    failures as `Search` does.
+    """
 
 @_typing.type_check_only
 class SearchServiceAsyncStub(SearchServiceStub):
@@ -58,6 +63,10 @@ class SearchServiceAsyncStub(SearchServiceStub):
     The call fails with UNKNOWN_TOPIC if an entry of `topics` matches no topic, and with THROTTLED if the broker already runs
     search.max.concurrent searches. It fails with INVALID_REQUEST if the query has a syntax error. In that case,
     `ErrorInfo.metadata` has the key `position`, which is the number of characters in the query before the error.
+    """
+    ListFields: _aio.UnaryStreamMultiCallable[_search_fields_pb2.ListFieldsRequest, _search_service_pb2.ListFieldsResponse]  # type: ignore[assignment]
+    """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+    failures as `Search` does.
     """
 
 class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -77,6 +86,16 @@ class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
         The call fails with UNKNOWN_TOPIC if an entry of `topics` matches no topic, and with THROTTLED if the broker already runs
         search.max.concurrent searches. It fails with INVALID_REQUEST if the query has a syntax error. In that case,
         `ErrorInfo.metadata` has the key `position`, which is the number of characters in the query before the error.
+        """
+
+    @_abc_1.abstractmethod
+    def ListFields(
+        self,
+        request: _search_fields_pb2.ListFieldsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_search_service_pb2.ListFieldsResponse], _abc.AsyncIterator[_search_service_pb2.ListFieldsResponse]]:
+        """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+        failures as `Search` does.
         """
 
 def add_SearchServiceServicer_to_server(servicer: SearchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -27,13 +27,13 @@ def labels_of(field: Field, line: Line) -> list[str]:
         return [LEVELS[rank][0].upper()]
     texts = field.shown_texts(line)
     if len(texts) <= 1:
-        return [_label(texts[0]) if texts else ""]
-    return [_label(text) for text in {digest(text): text for text in texts}.values()]
+        return [label_for(texts[0]) if texts else ""]
+    return [label_for(text) for text in {digest(text): text for text in texts}.values()]
 
 
 def label_of(cell: Readings) -> str:
     """Return the only result of ``labels_of`` for a line with this cell."""
-    return _label(cell.value or "")
+    return label_for(cell.value or "")
 
 
 def condition_for(field: Field, label: str) -> str:
@@ -71,6 +71,7 @@ class InGroup:
         yield Condition(self._field, "text")
 
 
-def _label(text: str) -> str:
+def label_for(text: str) -> str:
+    """Return a value, abbreviated if a response could not hold it."""
     fits = len(text) <= ABBREVIATION_LENGTH and without_surrogates(text) == text
     return text if fits else abbreviated(text)

@@ -29,4 +29,9 @@ class Collector(Protocol):
 
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:
     """Return the collector that a request selects."""
+    if request.HasField("list_fields"):
+        # A worker that only searches need not load numpy.
+        from millstream_server.logs.queries.fields.collector import FieldCollector
+
+        return FieldCollector(request)
     return Counts(request) if request.HasField("count") else Hits(request, query)
