@@ -8,6 +8,9 @@ const SHORTCUTS = [
   ["/", "Go to the query or the filter"],
   ["↓", "In the query: show completions"],
   ["l", "Start or pause the live tail"],
+  ["f", "Show or hide the fields"],
+  ["w", "Wrap long lines"],
+  ["s", "Open the saved searches"],
   ["j or ↓", "Go to the next line"],
   ["k or ↑", "Go to the previous line"],
   ["Enter", "Expand or collapse the line"],
@@ -29,7 +32,7 @@ export function useShortcuts(showList: () => void): void {
     );
     if (event.key === "?") showList();
     else if (!target) return;
-    else if (target.matches("input, .line")) target.focus();
+    else if (target.matches("input, textarea, .line")) target.focus();
     else target.click();
     event.preventDefault();
   });
