@@ -1521,9 +1521,11 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x120\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x1a.millstream.v1.ErrorReasonR\x05error\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1c\n" +
-	"\tpermanent\x18\x05 \x01(\bR\tpermanent2]\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent2\xb7\x01\n" +
 	"\rSearchService\x12L\n" +
-	"\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x010\x01BG\n" +
+	"\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x010\x01\x12X\n" +
+	"\n" +
+	"ListFields\x12 .millstream.v1.ListFieldsRequest\x1a!.millstream.v1.ListFieldsResponse\"\x03\x90\x02\x010\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -1558,6 +1560,7 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*PatternSummary)(nil),       // 15: millstream.v1.PatternSummary
 	(*SubscribedRecord)(nil),     // 16: millstream.v1.SubscribedRecord
 	(ErrorReason)(0),             // 17: millstream.v1.ErrorReason
+	(*ListFieldsRequest)(nil),    // 18: millstream.v1.ListFieldsRequest
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
@@ -1577,9 +1580,11 @@ var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	10, // 14: millstream.v1.SearchProgress.cut:type_name -> millstream.v1.SearchCut
 	17, // 15: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
 	0,  // 16: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
-	3,  // 17: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	17, // [17:18] is the sub-list for method output_type
-	16, // [16:17] is the sub-list for method input_type
+	18, // 17: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
+	3,  // 18: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 19: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	18, // [18:20] is the sub-list for method output_type
+	16, // [16:18] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name

@@ -21,7 +21,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SearchService_Search_FullMethodName = "/millstream.v1.SearchService/Search"
+	SearchService_Search_FullMethodName     = "/millstream.v1.SearchService/Search"
+	SearchService_ListFields_FullMethodName = "/millstream.v1.SearchService/ListFields"
 )
 
 // SearchServiceClient is the client API for SearchService service.
@@ -39,6 +40,9 @@ type SearchServiceClient interface {
 	// search.max.concurrent searches. It fails with INVALID_REQUEST if the query has a syntax error. In that case,
 	// `ErrorInfo.metadata` has the key `position`, which is the number of characters in the query before the error.
 	Search(ctx context.Context, in *SearchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SearchResponse], error)
+	// Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+	// failures as `Search` does.
+	ListFields(ctx context.Context, in *ListFieldsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListFieldsResponse], error)
 }
 
 type searchServiceClient struct {
@@ -68,6 +72,25 @@ func (c *searchServiceClient) Search(ctx context.Context, in *SearchRequest, opt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_SearchClient = grpc.ServerStreamingClient[SearchResponse]
 
+func (c *searchServiceClient) ListFields(ctx context.Context, in *ListFieldsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListFieldsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &SearchService_ServiceDesc.Streams[1], SearchService_ListFields_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ListFieldsRequest, ListFieldsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_ListFieldsClient = grpc.ServerStreamingClient[ListFieldsResponse]
+
 // SearchServiceServer is the server API for SearchService service.
 // All implementations must embed UnimplementedSearchServiceServer
 // for forward compatibility.
@@ -83,6 +106,9 @@ type SearchServiceServer interface {
 	// search.max.concurrent searches. It fails with INVALID_REQUEST if the query has a syntax error. In that case,
 	// `ErrorInfo.metadata` has the key `position`, which is the number of characters in the query before the error.
 	Search(*SearchRequest, grpc.ServerStreamingServer[SearchResponse]) error
+	// Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
+	// failures as `Search` does.
+	ListFields(*ListFieldsRequest, grpc.ServerStreamingServer[ListFieldsResponse]) error
 	mustEmbedUnimplementedSearchServiceServer()
 }
 
@@ -95,6 +121,9 @@ type UnimplementedSearchServiceServer struct{}
 
 func (UnimplementedSearchServiceServer) Search(*SearchRequest, grpc.ServerStreamingServer[SearchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Search not implemented")
+}
+func (UnimplementedSearchServiceServer) ListFields(*ListFieldsRequest, grpc.ServerStreamingServer[ListFieldsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ListFields not implemented")
 }
 func (UnimplementedSearchServiceServer) mustEmbedUnimplementedSearchServiceServer() {}
 func (UnimplementedSearchServiceServer) testEmbeddedByValue()                       {}
@@ -128,6 +157,17 @@ func _SearchService_Search_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_SearchServer = grpc.ServerStreamingServer[SearchResponse]
 
+func _SearchService_ListFields_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ListFieldsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(SearchServiceServer).ListFields(m, &grpc.GenericServerStream[ListFieldsRequest, ListFieldsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_ListFieldsServer = grpc.ServerStreamingServer[ListFieldsResponse]
+
 // SearchService_ServiceDesc is the grpc.ServiceDesc for SearchService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -139,6 +179,11 @@ var SearchService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Search",
 			Handler:       _SearchService_Search_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ListFields",
+			Handler:       _SearchService_ListFields_Handler,
 			ServerStreams: true,
 		},
 	},
