@@ -1,8 +1,10 @@
 """Decodes many JSON objects, with the same results as ``parse_object``."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, compress, count
+from operator import not_
 from typing import Any
 
 import msgspec
@@ -35,8 +37,11 @@ def decode_objects(
 
 
 def _as_dicts(values: Sequence[bytes]) -> tuple[Objects, set[int]]:
-    dicts = list(map(_dict_in, values))
-    return Objects(dicts), {index for index, members in enumerate(dicts) if not members}
+    dicts: list[Fields] = []
+    with suppress(ValueError, RecursionError):  # This is faster, but stops at a line of text.
+        dicts += map(_decode_dict, values)
+    dicts += map(_dict_in, values[len(dicts) :])
+    return Objects(dicts), set(compress(count(), map(not_, dicts)))
 
 
 def _dict_in(value: bytes) -> Fields:

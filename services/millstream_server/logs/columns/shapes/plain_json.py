@@ -1,6 +1,5 @@
 """Finds the lines that are JSON objects with all their fields as members."""
 
-import re
 from collections.abc import Iterator, Sequence
 from itertools import compress, count
 from typing import Any
@@ -18,8 +17,8 @@ from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS,
 
 # A field may depend on these members, besides those with its own names.
 _SHARED_KEYS = {*NESTED, *MESSAGE_KEYS, *CODED_LEVELS, *DEFAULT_LEVEL_KEYS}
-# Finds pairs, JSON, stack traces and invisible characters.
-_FIELD_SIGN = re.compile(r"[={\r\n\ufeff]").search
+# The signs of pairs, JSON, stack traces and invisible characters.
+_FIELD_SIGNS = "={\r\n\ufeff"
 _AS_IN_MARKS = bytes.maketrans(b"123456789", b"0" * 9).lower()
 
 
@@ -42,7 +41,8 @@ def single_layer_objects(values: Sequence[bytes]) -> tuple[Sequence[Fields], lis
     for key in objects.keys.intersection(MESSAGE_KEYS):
         messages = objects.inputs(key)
         texts = {text for text in set(messages) if type(text) is str}
-        doubtful = set(filter(_FIELD_SIGN, texts))
+        signs = filter("".join(texts).__contains__, _FIELD_SIGNS)
+        doubtful = {text for sign in signs for text in texts if sign in text}
         doubtful.update(texts_with_layers(texts - doubtful))
         if doubtful:
             layered.update(compress(count(), map(doubtful.__contains__, messages)))

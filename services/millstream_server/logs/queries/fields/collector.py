@@ -2,8 +2,9 @@
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable
-from itertools import chain, compress, islice
+from collections.abc import Iterable, Sequence
+from itertools import compress, islice
+from operator import itemgetter
 from typing import Any
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -20,6 +21,7 @@ from millstream_server.logs.queries.fields.pruning import (
 from millstream_server.logs.queries.fields.records import Records
 from millstream_server.logs.queries.language.groups import label_for
 from millstream_server.logs.queries.language.values import ABBREVIATION_LENGTH
+from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.storage.batches.kafka_records import Fields
 
 # The lines that are decoded together should fit into the processor's cache.
@@ -31,7 +33,10 @@ _COUNTED_VALUES_MAX = 250_000
 # The values in a response. Even long ones must fit into a message.
 _SENT_VALUES_MAX = 10_000
 _SENT_PER_FIELD_MAX = 1000
+# A field with more values cannot be exact anyway, and merging its rare values takes time.
+_SENT_OF_MANY = 250
 _SENT_SPELLINGS_MAX = 4000
+_VALUE = itemgetter(3)
 # Finds the lines that may be numbers with another notation.
 _UNUSUAL_NUMBER = re.compile(r"\n(-?[0-9](?:[0-9]*+\.|e)[-+e0-9]++)(?=\n)")
 
@@ -45,9 +50,16 @@ class _Tally:
         self.values: Counter[Any] = Counter()
         self.is_duplicate = True
 
+    def count(self, column: Sequence[Any]) -> None:
+        """Add values. They are often all equal, and comparing is faster than hashing."""
+        if column and column[0] == column[-1] and column.count(column[0]) == len(column):
+            self.values[column[0]] += len(column)
+        else:
+            self.values.update(column)
+
 
 class FieldCollector:
-    """A ``Collector`` that counts exactly, and drops rare values only from its response."""
+    """A ``BulkCollector`` that counts exactly, and drops rare values only from its response."""
 
     needs_lines = False
 
@@ -69,10 +81,11 @@ class FieldCollector:
         """Take a record that matches."""
         if line is not None:
             self._lines[len(self._records)] = line
-        self._records.append(fields)
-        self._size_bytes += len(fields[3] or b"")
-        if len(self._records) >= _BLOCK_LINES or self._size_bytes >= _BLOCK_BYTES:
-            self._count_block()
+        self._extend([fields])
+
+    def add_all(self, hits: Sequence[Candidate]) -> None:
+        """Take several records that match."""
+        self._extend([hit[4] for hit in hits])
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the tallies into a response."""
@@ -93,6 +106,12 @@ class FieldCollector:
             )
             self._write_values(field, self._labels(tally), values_max)
 
+    def _extend(self, records: list[Fields]) -> None:
+        self._records += records
+        self._size_bytes += sum(map(len, filter(None, map(_VALUE, records))))
+        if len(self._records) >= _BLOCK_LINES or self._size_bytes >= _BLOCK_BYTES:
+            self._count_block()
+
     def _count_block(self) -> None:
         if not self._records:
             return
@@ -105,15 +124,17 @@ class FieldCollector:
             tally.lines += found.lines
             tally.types.update(found.types)
             tally.is_duplicate &= found.is_duplicate
-            if self._asked.top:
-                tally.values.update(chain.from_iterable(found.columns))
+            for column in found.columns if self._asked.top else ():
+                tally.count(column)
         value_count = sum(len(tally.values) for tally in self._tallies.values())
         self.is_full = len(self._tallies) > _COUNTED_FIELDS_MAX or value_count > _COUNTED_VALUES_MAX
 
     def _labels(self, tally: _Tally) -> dict[str, int]:
         """Return the count for each spelling of the wanted values."""
         counts: dict[Any, int] = tally.values
-        if tally.types.keys() != {"string"}:
+        if tally.types.keys() == {"number"} and set(map(type, counts)) == {int}:
+            counts = dict(zip(map(str, counts), counts.values(), strict=True))
+        elif tally.types.keys() != {"string"}:
             counts = _regrouped(counts, map(as_text, counts))
         if part := fold(self._asked.value_contains):
             counts = {text: count for text, count in counts.items() if part in fold(text)}
@@ -126,6 +147,7 @@ class FieldCollector:
         field.distinct_values = len(totals)
         kept = list(totals)
         if len(totals) > limit:
+            limit = min(limit, max(_SENT_OF_MANY, 2 * self._asked.top))
             field.dropped_value_lines = dropped = sorted(totals.values())[-limit - 1]
             kept = list(compress(totals, map(dropped.__lt__, totals.values())))
             # Values that are no more frequent than a dropped one serve only as examples.

@@ -7,7 +7,7 @@ so the rules for aliases, wrappers and headers remain in the parser alone.
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import repeat
+from itertools import chain, repeat
 from types import NoneType
 from typing import Any
 
@@ -22,6 +22,7 @@ from millstream_server.logs.line.levels import (
     LEVEL,
     LEVELS,
     line_rank,
+    rank_of,
     usual_name,
 )
 from millstream_server.logs.queries.fields.members import Member
@@ -58,7 +59,11 @@ class Found:
         inputs = [*members, *self._level_inputs()] if name == LEVEL.name else members
         special = self._special_rows(inputs)
         places = {(member.part.place, member.path) for member in inputs}
-        if special or field.is_level or len(places) > 1:
+        is_simple = not special and len(places) <= 1
+        if is_simple and name == LEVEL.name and (levels := _known_levels(inputs)):
+            self.columns.append(levels)
+            self.lines = self.types["string"] = len(levels)
+        elif field.is_level or not is_simple:
             self._combine(inputs, special)
             self._count_shown_types(members)
         else:
@@ -188,6 +193,15 @@ class Found:
                 self.types["boolean"] += count
             else:
                 self.types["string" if number_in(text) is None else "number"] += count
+
+
+def _known_levels(members: list[Member]) -> list[str] | None:
+    """Return the usual names if all members are named ``level``, and hold the name of a level."""
+    if not all(member.path == (LEVEL.name,) and member.kind is str for member in members):
+        return None
+    texts = list(chain.from_iterable(member.values for member in members))
+    usual = {text: usual_name(text) for text in set(texts)}
+    return None if None in map(rank_of, usual) else list(map(usual.__getitem__, texts))
 
 
 def _type_precedence(member: Member) -> tuple[bool, str, bool]:

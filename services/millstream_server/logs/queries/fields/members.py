@@ -3,6 +3,7 @@
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import chain, repeat
+from operator import countOf
 from typing import Any, NamedTuple
 
 from millstream_server.logs.line.fields import NESTED, as_text
@@ -81,8 +82,8 @@ _Group = tuple[Any, Sequence[int], Sequence[Any]]
 
 
 def _by_type(rows: Sequence[int], values: Sequence[Any]) -> Iterable[_Group]:
-    if len(kinds := set(map(type, values))) == 1:
-        return [(kinds.pop(), rows, values)]
+    if values and countOf(map(type, values), type(values[0])) == len(values):
+        return [(type(values[0]), rows, values)]
     return _grouped(map(type, values), rows, values)
 
 

@@ -1,4 +1,4 @@
-"""Finds every named value in some records. Plain JSON is decoded in bulk, and the rest is parsed."""
+"""Finds every named value in some records. Plain JSON is decoded in bulk, and the rest parsed."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -35,7 +35,7 @@ class Records:
         self.rows = range(len(records))
         objects, plain = single_layer_objects([record[3] or b"" for record in records])
         #: The rows that are not just a JSON object.
-        self.parsed = set(self.rows).difference(plain)
+        self.parsed = set(self.rows).difference(plain) if len(plain) < len(records) else set()
         #: The rows with fields that no query can name.
         self.unnamed = {row for row in self.parsed if self.line(row).is_too_deep}
         self.members: dict[str, list[Member]] = defaultdict(list)

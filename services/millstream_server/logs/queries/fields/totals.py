@@ -73,7 +73,7 @@ class _Field:
 
     def prune(self, limit: int) -> None:
         ranked = sorted(self.values.items(), key=lambda item: -item[1].count)
-        # A dropped value's error grows by its count, and is no longer reduced by what it was spared.
+        # The true count of a dropped value is at most `count + loss - spared`.
         dropped = max(0, *(value.count - value.spared for _, value in ranked[limit:]))
         self.values = dict(ranked[:limit])
         self.loss += dropped
