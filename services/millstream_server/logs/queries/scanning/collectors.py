@@ -1,12 +1,14 @@
 """Chooses what a scan does with the records that match. No I/O."""
 
-from typing import Protocol
+from collections.abc import Sequence
+from typing import Protocol, runtime_checkable
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Line
 from millstream_server.logs.queries.language.terms import Term
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
+from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.storage.batches.kafka_records import Fields
 
 
@@ -25,6 +27,14 @@ class Collector(Protocol):
 
     def write(self, response: pb.SearchSpanResponse) -> None:
         """Put the result into a response."""
+
+
+@runtime_checkable
+class BulkCollector(Collector, Protocol):
+    """A collector that decodes lines itself, and can exceed its limits by some hundred lines."""
+
+    def add_all(self, hits: Sequence[Candidate]) -> None:
+        """Take several records that match."""
 
 
 def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collector:

@@ -5,7 +5,7 @@ its time, and then returns the rest of the chunk.
 """
 
 from collections.abc import Callable, Iterator
-from itertools import pairwise
+from itertools import islice, pairwise
 
 from millstream._search.deep_json import DEPTH_MAX
 from millstream.record import CorruptBatchError
@@ -15,7 +15,7 @@ from millstream_server.logs.line.fields import Line
 from millstream_server.logs.line.fine_time import digits_of, nanos_of
 from millstream_server.logs.queries.language.parser import QueryError
 from millstream_server.logs.queries.scanning.bulk_counts import BulkCounts
-from millstream_server.logs.queries.scanning.collectors import collector_for
+from millstream_server.logs.queries.scanning.collectors import BulkCollector, collector_for
 from millstream_server.logs.queries.scanning.compiled import compiled
 from millstream_server.logs.queries.scanning.counts import Counts
 from millstream_server.logs.queries.scanning.hits import Hits
@@ -39,6 +39,7 @@ _LATE_SCANS_PER_BLOCK = 64
 _LARGE_BLOCK_BYTES = 2 * 1024 * 1024
 # If at least this many hits all have the same time, the rest of the chunk probably has it too.
 _TIED_HITS_MIN = 8
+_BULK_LINES = 256
 SCAN_VERSION = 1
 
 
@@ -170,6 +171,8 @@ class _Scan:
         excludes = self._prefilter.excludes
         examined_min = block.record_count // _LATE_SCANS_PER_BLOCK
         trusts_columns = block.is_decided and not isinstance(results, Hits)
+        if trusts_columns and not probes.pending and isinstance(results, BulkCollector):
+            return self._add_in_bulk(block, results)
         for examined, (sort_ms, time_ms, offset, epoch, fields) in enumerate(block.candidates):
             if not since_ms <= sort_ms < until_ms:
                 continue
@@ -189,6 +192,15 @@ class _Scan:
                     probes.try_on(line)
             if results.is_full or (examined >= examined_min and self._is_late()):
                 return offset if backwards else offset + 1
+        return None
+
+    def _add_in_bulk(self, block: Block, results: BulkCollector) -> int | None:
+        """Like ``_scan_block``, for a block whose candidates are all hits."""
+        while hits := list(islice(block.candidates, _BULK_LINES)):
+            results.add_all(hits)
+            self._has_matches = True
+            if results.is_full or self._is_late():
+                return hits[-1][2] + (not self._backwards)
         return None
 
     def _count_others(self, block: Block, stop: int | None) -> None:

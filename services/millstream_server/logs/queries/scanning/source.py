@@ -43,7 +43,7 @@ class Block(NamedTuple):
     candidates: Iterator[Candidate]
     #: Counts the hits that are not candidates, among the offsets that the scan has reached.
     count_others: Callable[[range], Groups] | None = None
-    #: The columns show that all candidates match the query.
+    #: The columns show that all candidates are in the time range, and match the query.
     is_decided: bool = False
 
 
