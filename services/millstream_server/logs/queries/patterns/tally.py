@@ -1,0 +1,63 @@
+"""The figures for the lines of a signature or of a pattern. No I/O."""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+
+_BUCKETS_MAX = 60
+# Each interval is a multiple of the one before, so buckets can be joined exactly.
+_SECONDS = (1, 5, 15, 30, 60, 300, 900, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600)
+_INTERVALS_MS = [1000 * seconds for seconds in (*_SECONDS, *(86_400 << n for n in range(34)))]
+
+
+def interval_for(first_ms: int, last_ms: int, shortest_ms: int = 0) -> int:
+    """Return the length of the buckets of a trend between two times."""
+    return next(
+        interval_ms
+        for interval_ms in _INTERVALS_MS
+        if interval_ms >= shortest_ms
+        and last_ms // interval_ms - first_ms // interval_ms < _BUCKETS_MAX
+    )
+
+
+class Tally(Struct, frozen=True, gc=False):
+    """A ``SignatureCount`` that does not keep its whole response in memory."""
+
+    first_ms: int
+    last_ms: int
+    interval_ms: int
+    counts: Sequence[int]
+    recent_count: int
+    #: The fields of ``PatternExample``, in their order.
+    example: tuple[str, int, int, str, str]
+
+    @classmethod
+    def from_proto(cls, count: pb.SignatureCount) -> "Tally":
+        """Convert the result of a scan."""
+        line = count.example
+        example = line.topic, line.partition, line.offset, line.text, line.service
+        times_ms = count.first_ms, count.last_ms, count.interval_ms
+        return cls(*times_ms, list(count.counts), count.recent_count, example)
+
+    @property
+    def count(self) -> int:
+        """The number of lines."""
+        return sum(self.counts)
+
+    def trend(self, first_ms: int, last_ms: int, interval_ms: int) -> list[int]:
+        """Return the counts for a wider time range, in buckets that are at least as long."""
+        start = first_ms // interval_ms
+        counts = [0] * (last_ms // interval_ms - start + 1)
+        for bucket, count in enumerate(self.counts, self.first_ms // self.interval_ms):
+            counts[bucket * self.interval_ms // interval_ms - start] += count
+        return counts
+
+    def __add__(self, other: "Tally") -> "Tally":
+        first_ms = min(self.first_ms, other.first_ms)
+        last_ms, example = max((self.last_ms, self.example), (other.last_ms, other.example))
+        shortest_ms = max(self.interval_ms, other.interval_ms)
+        times_ms = first_ms, last_ms, interval_for(first_ms, last_ms, shortest_ms)
+        counts = list(map(int.__add__, self.trend(*times_ms), other.trend(*times_ms)))
+        return Tally(*times_ms, counts, self.recent_count + other.recent_count, example)
