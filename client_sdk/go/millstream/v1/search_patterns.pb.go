@@ -27,7 +27,7 @@ const (
 type PatternChange int32
 
 const (
-	// No comparison was requested.
+	// The pattern did not change, or no comparison was requested.
 	PatternChange_PATTERN_CHANGE_UNSPECIFIED PatternChange = 0
 	// The pattern has no earlier line in the time range.
 	PatternChange_PATTERN_CHANGE_NEW PatternChange = 1
@@ -92,9 +92,11 @@ type ListPatternsRequest struct {
 	NewSince string `protobuf:"bytes,5,opt,name=new_since,json=newSince,proto3" json:"new_since,omitempty"`
 	// The maximum number of patterns, at most 10,000. Zero: 1,000. If there are more, up to half of the returned patterns are the errors
 	// that began last, and the others are the most frequent patterns.
-	Limit         uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	// With `new_since`, return the other patterns too, after those that changed.
+	IncludeUnchanged bool `protobuf:"varint,7,opt,name=include_unchanged,json=includeUnchanged,proto3" json:"include_unchanged,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListPatternsRequest) Reset() {
@@ -169,10 +171,17 @@ func (x *ListPatternsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListPatternsRequest) GetIncludeUnchanged() bool {
+	if x != nil {
+		return x.IncludeUnchanged
+	}
+	return false
+}
+
 // Lines of one level with the same template, or with the same exception type and innermost frame.
 type LogPattern struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception.
+	// Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception. Its root cause follows ` < `.
 	Template string `protobuf:"bytes,1,opt,name=template,proto3" json:"template,omitempty"`
 	// The `LogLine.standard_level` of the lines. Empty if they have none.
 	Level string `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
@@ -195,7 +204,9 @@ type LogPattern struct {
 	// The number of lines from `ListPatternsRequest.new_since` on. Zero without it.
 	RecentCount uint64 `protobuf:"varint,11,opt,name=recent_count,json=recentCount,proto3" json:"recent_count,omitempty"`
 	// For a rising pattern, its recent rate divided by its earlier rate.
-	Rise          float64 `protobuf:"fixed64,12,opt,name=rise,proto3" json:"rise,omitempty"`
+	Rise float64 `protobuf:"fixed64,12,opt,name=rise,proto3" json:"rise,omitempty"`
+	// The terms that `query` adds to the request's query. `NOT (CONDITION)` hides the pattern.
+	Condition     string `protobuf:"bytes,13,opt,name=condition,proto3" json:"condition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +323,13 @@ func (x *LogPattern) GetRise() float64 {
 		return x.Rise
 	}
 	return 0
+}
+
+func (x *LogPattern) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
 }
 
 // A line of a pattern. `SearchRequest.offsets` finds the whole record.
@@ -492,14 +510,15 @@ var File_millstream_v1_search_patterns_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_patterns_proto_rawDesc = "" +
 	"\n" +
-	"#millstream/v1/search_patterns.proto\x12\rmillstream.v1\"\xa2\x01\n" +
+	"#millstream/v1/search_patterns.proto\x12\rmillstream.v1\"\xcf\x01\n" +
 	"\x13ListPatternsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x14\n" +
 	"\x05query\x18\x02 \x01(\tR\x05query\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05until\x12\x1b\n" +
 	"\tnew_since\x18\x05 \x01(\tR\bnewSince\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\"\xfd\x02\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x12+\n" +
+	"\x11include_unchanged\x18\a \x01(\bR\x10includeUnchanged\"\x9b\x03\n" +
 	"\n" +
 	"LogPattern\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\tR\btemplate\x12\x14\n" +
@@ -514,7 +533,8 @@ const file_millstream_v1_search_patterns_proto_rawDesc = "" +
 	"\x06change\x18\n" +
 	" \x01(\x0e2\x1c.millstream.v1.PatternChangeR\x06change\x12!\n" +
 	"\frecent_count\x18\v \x01(\x04R\vrecentCount\x12\x12\n" +
-	"\x04rise\x18\f \x01(\x01R\x04rise\"\x8a\x01\n" +
+	"\x04rise\x18\f \x01(\x01R\x04rise\x12\x1c\n" +
+	"\tcondition\x18\r \x01(\tR\tcondition\"\x8a\x01\n" +
 	"\x0ePatternExample\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +

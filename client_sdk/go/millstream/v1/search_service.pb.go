@@ -1521,11 +1521,12 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x120\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x1a.millstream.v1.ErrorReasonR\x05error\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1c\n" +
-	"\tpermanent\x18\x05 \x01(\bR\tpermanent2\xb7\x01\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent2\x97\x02\n" +
 	"\rSearchService\x12L\n" +
 	"\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x010\x01\x12X\n" +
 	"\n" +
-	"ListFields\x12 .millstream.v1.ListFieldsRequest\x1a!.millstream.v1.ListFieldsResponse\"\x03\x90\x02\x010\x01BG\n" +
+	"ListFields\x12 .millstream.v1.ListFieldsRequest\x1a!.millstream.v1.ListFieldsResponse\"\x03\x90\x02\x010\x01\x12^\n" +
+	"\fListPatterns\x12\".millstream.v1.ListPatternsRequest\x1a#.millstream.v1.ListPatternsResponse\"\x03\x90\x02\x010\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"
 
 var (
@@ -1561,6 +1562,7 @@ var file_millstream_v1_search_service_proto_goTypes = []any{
 	(*SubscribedRecord)(nil),     // 16: millstream.v1.SubscribedRecord
 	(ErrorReason)(0),             // 17: millstream.v1.ErrorReason
 	(*ListFieldsRequest)(nil),    // 18: millstream.v1.ListFieldsRequest
+	(*ListPatternsRequest)(nil),  // 19: millstream.v1.ListPatternsRequest
 }
 var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	2,  // 0: millstream.v1.SearchRequest.count:type_name -> millstream.v1.SearchCounting
@@ -1581,10 +1583,12 @@ var file_millstream_v1_search_service_proto_depIdxs = []int32{
 	17, // 15: millstream.v1.SearchFailure.error:type_name -> millstream.v1.ErrorReason
 	0,  // 16: millstream.v1.SearchService.Search:input_type -> millstream.v1.SearchRequest
 	18, // 17: millstream.v1.SearchService.ListFields:input_type -> millstream.v1.ListFieldsRequest
-	3,  // 18: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
-	4,  // 19: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
-	18, // [18:20] is the sub-list for method output_type
-	16, // [16:18] is the sub-list for method input_type
+	19, // 18: millstream.v1.SearchService.ListPatterns:input_type -> millstream.v1.ListPatternsRequest
+	3,  // 19: millstream.v1.SearchService.Search:output_type -> millstream.v1.SearchResponse
+	4,  // 20: millstream.v1.SearchService.ListFields:output_type -> millstream.v1.ListFieldsResponse
+	5,  // 21: millstream.v1.SearchService.ListPatterns:output_type -> millstream.v1.ListPatternsResponse
+	19, // [19:22] is the sub-list for method output_type
+	16, // [16:19] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name

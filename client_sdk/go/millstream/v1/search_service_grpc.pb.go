@@ -21,8 +21,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SearchService_Search_FullMethodName     = "/millstream.v1.SearchService/Search"
-	SearchService_ListFields_FullMethodName = "/millstream.v1.SearchService/ListFields"
+	SearchService_Search_FullMethodName       = "/millstream.v1.SearchService/Search"
+	SearchService_ListFields_FullMethodName   = "/millstream.v1.SearchService/ListFields"
+	SearchService_ListPatterns_FullMethodName = "/millstream.v1.SearchService/ListPatterns"
 )
 
 // SearchServiceClient is the client API for SearchService service.
@@ -43,6 +44,9 @@ type SearchServiceClient interface {
 	// Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
 	// failures as `Search` does.
 	ListFields(ctx context.Context, in *ListFieldsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListFieldsResponse], error)
+	// Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+	// matching line, and reports progress, failures and errors as `Search` does.
+	ListPatterns(ctx context.Context, in *ListPatternsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListPatternsResponse], error)
 }
 
 type searchServiceClient struct {
@@ -91,6 +95,25 @@ func (c *searchServiceClient) ListFields(ctx context.Context, in *ListFieldsRequ
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_ListFieldsClient = grpc.ServerStreamingClient[ListFieldsResponse]
 
+func (c *searchServiceClient) ListPatterns(ctx context.Context, in *ListPatternsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListPatternsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &SearchService_ServiceDesc.Streams[2], SearchService_ListPatterns_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ListPatternsRequest, ListPatternsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_ListPatternsClient = grpc.ServerStreamingClient[ListPatternsResponse]
+
 // SearchServiceServer is the server API for SearchService service.
 // All implementations must embed UnimplementedSearchServiceServer
 // for forward compatibility.
@@ -109,6 +132,9 @@ type SearchServiceServer interface {
 	// Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
 	// failures as `Search` does.
 	ListFields(*ListFieldsRequest, grpc.ServerStreamingServer[ListFieldsResponse]) error
+	// Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+	// matching line, and reports progress, failures and errors as `Search` does.
+	ListPatterns(*ListPatternsRequest, grpc.ServerStreamingServer[ListPatternsResponse]) error
 	mustEmbedUnimplementedSearchServiceServer()
 }
 
@@ -124,6 +150,9 @@ func (UnimplementedSearchServiceServer) Search(*SearchRequest, grpc.ServerStream
 }
 func (UnimplementedSearchServiceServer) ListFields(*ListFieldsRequest, grpc.ServerStreamingServer[ListFieldsResponse]) error {
 	return status.Error(codes.Unimplemented, "method ListFields not implemented")
+}
+func (UnimplementedSearchServiceServer) ListPatterns(*ListPatternsRequest, grpc.ServerStreamingServer[ListPatternsResponse]) error {
+	return status.Error(codes.Unimplemented, "method ListPatterns not implemented")
 }
 func (UnimplementedSearchServiceServer) mustEmbedUnimplementedSearchServiceServer() {}
 func (UnimplementedSearchServiceServer) testEmbeddedByValue()                       {}
@@ -168,6 +197,17 @@ func _SearchService_ListFields_Handler(srv interface{}, stream grpc.ServerStream
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type SearchService_ListFieldsServer = grpc.ServerStreamingServer[ListFieldsResponse]
 
+func _SearchService_ListPatterns_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ListPatternsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(SearchServiceServer).ListPatterns(m, &grpc.GenericServerStream[ListPatternsRequest, ListPatternsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type SearchService_ListPatternsServer = grpc.ServerStreamingServer[ListPatternsResponse]
+
 // SearchService_ServiceDesc is the grpc.ServiceDesc for SearchService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -184,6 +224,11 @@ var SearchService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "ListFields",
 			Handler:       _SearchService_ListFields_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "ListPatterns",
+			Handler:       _SearchService_ListPatterns_Handler,
 			ServerStreams: true,
 		},
 	},

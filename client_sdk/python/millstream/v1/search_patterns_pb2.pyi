@@ -26,7 +26,7 @@ class _PatternChange:
 class _PatternChangeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PatternChange.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PATTERN_CHANGE_UNSPECIFIED: _PatternChange.ValueType  # 0
-    """No comparison was requested."""
+    """The pattern did not change, or no comparison was requested."""
     PATTERN_CHANGE_NEW: _PatternChange.ValueType  # 1
     """The pattern has no earlier line in the time range."""
     PATTERN_CHANGE_RISING: _PatternChange.ValueType  # 2
@@ -36,7 +36,7 @@ class PatternChange(_PatternChange, metaclass=_PatternChangeEnumTypeWrapper):
     """How a pattern changed at `ListPatternsRequest.new_since`."""
 
 PATTERN_CHANGE_UNSPECIFIED: PatternChange.ValueType  # 0
-"""No comparison was requested."""
+"""The pattern did not change, or no comparison was requested."""
 PATTERN_CHANGE_NEW: PatternChange.ValueType  # 1
 """The pattern has no earlier line in the time range."""
 PATTERN_CHANGE_RISING: PatternChange.ValueType  # 2
@@ -55,6 +55,7 @@ class ListPatternsRequest(_message.Message):
     UNTIL_FIELD_NUMBER: _builtins.int
     NEW_SINCE_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    INCLUDE_UNCHANGED_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """As in `SearchRequest`."""
     since: _builtins.str
@@ -69,6 +70,8 @@ class ListPatternsRequest(_message.Message):
     """The maximum number of patterns, at most 10,000. Zero: 1,000. If there are more, up to half of the returned patterns are the errors
     that began last, and the others are the most frequent patterns.
     """
+    include_unchanged: _builtins.bool
+    """With `new_since`, return the other patterns too, after those that changed."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """As in `SearchRequest`."""
@@ -82,10 +85,11 @@ class ListPatternsRequest(_message.Message):
         until: _builtins.str = ...,
         new_since: _builtins.str = ...,
         limit: _builtins.int = ...,
+        include_unchanged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["limit", b"limit", "new_since", b"new_since", "query", b"query", "since", b"since", "topics", b"topics", "until", b"until"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["include_unchanged", b"include_unchanged", "limit", b"limit", "new_since", b"new_since", "query", b"query", "since", b"since", "topics", b"topics", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -109,8 +113,9 @@ class LogPattern(_message.Message):
     CHANGE_FIELD_NUMBER: _builtins.int
     RECENT_COUNT_FIELD_NUMBER: _builtins.int
     RISE_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
     template: _builtins.str
-    """Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception."""
+    """Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception. Its root cause follows ` < `."""
     level: _builtins.str
     """The `LogLine.standard_level` of the lines. Empty if they have none."""
     is_exception: _builtins.bool
@@ -129,6 +134,8 @@ class LogPattern(_message.Message):
     """The number of lines from `ListPatternsRequest.new_since` on. Zero without it."""
     rise: _builtins.float
     """For a rising pattern, its recent rate divided by its earlier rate."""
+    condition: _builtins.str
+    """The terms that `query` adds to the request's query. `NOT (CONDITION)` hides the pattern."""
     @_builtins.property
     def trend(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The number of lines in each of up to 60 time buckets, which `PatternSummary` describes."""
@@ -152,10 +159,11 @@ class LogPattern(_message.Message):
         change: Global___PatternChange.ValueType = ...,
         recent_count: _builtins.int = ...,
         rise: _builtins.float = ...,
+        condition: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["example", b"example"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "count", b"count", "example", b"example", "first_ms", b"first_ms", "is_exception", b"is_exception", "last_ms", b"last_ms", "level", b"level", "query", b"query", "recent_count", b"recent_count", "rise", b"rise", "template", b"template", "trend", b"trend"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "condition", b"condition", "count", b"count", "example", b"example", "first_ms", b"first_ms", "is_exception", b"is_exception", "last_ms", b"last_ms", "level", b"level", "query", b"query", "recent_count", b"recent_count", "rise", b"rise", "template", b"template", "trend", b"trend"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ import grpc
 import warnings
 
 from millstream.v1 import search_fields_pb2 as millstream_dot_v1_dot_search__fields__pb2
+from millstream.v1 import search_patterns_pb2 as millstream_dot_v1_dot_search__patterns__pb2
 from millstream.v1 import search_service_pb2 as millstream_dot_v1_dot_search__service__pb2
 
 GRPC_GENERATED_VERSION = '1.75.1'
@@ -46,6 +47,11 @@ class SearchServiceStub(object):
                 request_serializer=millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.SerializeToString,
                 response_deserializer=millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.FromString,
                 _registered_method=True)
+        self.ListPatterns = channel.unary_stream(
+                '/millstream.v1.SearchService/ListPatterns',
+                request_serializer=millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.SerializeToString,
+                response_deserializer=millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.FromString,
+                _registered_method=True)
 
 
 class SearchServiceServicer(object):
@@ -74,6 +80,14 @@ class SearchServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListPatterns(self, request, context):
+        """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+        matching line, and reports progress, failures and errors as `Search` does.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SearchServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -86,6 +100,11 @@ def add_SearchServiceServicer_to_server(servicer, server):
                     servicer.ListFields,
                     request_deserializer=millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.FromString,
                     response_serializer=millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.SerializeToString,
+            ),
+            'ListPatterns': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListPatterns,
+                    request_deserializer=millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.FromString,
+                    response_serializer=millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -143,6 +162,33 @@ class SearchService(object):
             '/millstream.v1.SearchService/ListFields',
             millstream_dot_v1_dot_search__fields__pb2.ListFieldsRequest.SerializeToString,
             millstream_dot_v1_dot_search__service__pb2.ListFieldsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPatterns(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/millstream.v1.SearchService/ListPatterns',
+            millstream_dot_v1_dot_search__patterns__pb2.ListPatternsRequest.SerializeToString,
+            millstream_dot_v1_dot_search__service__pb2.ListPatternsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -6,6 +6,7 @@ Searching topics for log lines."""
 from collections import abc as _abc
 from grpc import aio as _aio
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
+from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
 import abc as _abc_1
 import grpc as _grpc
@@ -48,6 +49,10 @@ class SearchServiceStub:
     """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
     failures as `Search` does.
     """
+    ListPatterns: _grpc.UnaryStreamMultiCallable[_search_patterns_pb2.ListPatternsRequest, _search_service_pb2.ListPatternsResponse]
+    """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+    matching line, and reports progress, failures and errors as `Search` does.
+    """
 
 @_typing.type_check_only
 class SearchServiceAsyncStub(SearchServiceStub):
@@ -67,6 +72,10 @@ class SearchServiceAsyncStub(SearchServiceStub):
     ListFields: _aio.UnaryStreamMultiCallable[_search_fields_pb2.ListFieldsRequest, _search_service_pb2.ListFieldsResponse]  # type: ignore[assignment]
     """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
     failures as `Search` does.
+    """
+    ListPatterns: _aio.UnaryStreamMultiCallable[_search_patterns_pb2.ListPatternsRequest, _search_service_pb2.ListPatternsResponse]  # type: ignore[assignment]
+    """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+    matching line, and reports progress, failures and errors as `Search` does.
     """
 
 class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -96,6 +105,16 @@ class SearchServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_abc.Iterator[_search_service_pb2.ListFieldsResponse], _abc.AsyncIterator[_search_service_pb2.ListFieldsResponse]]:
         """Lists the fields of the lines that match a query, with their types, coverage and most frequent values. It reports progress and
         failures as `Search` does.
+        """
+
+    @_abc_1.abstractmethod
+    def ListPatterns(
+        self,
+        request: _search_patterns_pb2.ListPatternsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_search_service_pb2.ListPatternsResponse], _abc.AsyncIterator[_search_service_pb2.ListPatternsResponse]]:
+        """Groups the messages that match a query by their template, and exceptions by their type and innermost frame. It reads every
+        matching line, and reports progress, failures and errors as `Search` does.
         """
 
 def add_SearchServiceServicer_to_server(servicer: SearchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

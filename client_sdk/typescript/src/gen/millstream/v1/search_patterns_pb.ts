@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_patterns.proto.
  */
 export const file_millstream_v1_search_patterns: GenFile = /*@__PURE__*/
-  fileDesc("CiNtaWxsc3RyZWFtL3YxL3NlYXJjaF9wYXR0ZXJucy5wcm90bxINbWlsbHN0cmVhbS52MSJ0ChNMaXN0UGF0dGVybnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIRCgluZXdfc2luY2UYBSABKAkSDQoFbGltaXQYBiABKA0ilQIKCkxvZ1BhdHRlcm4SEAoIdGVtcGxhdGUYASABKAkSDQoFbGV2ZWwYAiABKAkSFAoMaXNfZXhjZXB0aW9uGAMgASgIEg0KBWNvdW50GAQgASgEEhAKCGZpcnN0X21zGAUgASgDEg8KB2xhc3RfbXMYBiABKAMSDQoFdHJlbmQYByADKAQSLgoHZXhhbXBsZRgIIAEoCzIdLm1pbGxzdHJlYW0udjEuUGF0dGVybkV4YW1wbGUSDQoFcXVlcnkYCSABKAkSLAoGY2hhbmdlGAogASgOMhwubWlsbHN0cmVhbS52MS5QYXR0ZXJuQ2hhbmdlEhQKDHJlY2VudF9jb3VudBgLIAEoBBIMCgRyaXNlGAwgASgBImEKDlBhdHRlcm5FeGFtcGxlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIOCgZvZmZzZXQYAyABKAQSDAoEdGV4dBgEIAEoCRIPCgdzZXJ2aWNlGAUgASgJIrEBCg5QYXR0ZXJuU3VtbWFyeRINCgVsaW5lcxgBIAEoBBIWCg50cmVuZF9zdGFydF9tcxgCIAEoAxIZChF0cmVuZF9pbnRlcnZhbF9tcxgDIAEoBBIZCgxuZXdfc2luY2VfbXMYBCABKANIAIgBARIYChBvbWl0dGVkX3BhdHRlcm5zGAUgASgNEhcKD3VuZ3JvdXBlZF9saW5lcxgGIAEoBEIPCg1fbmV3X3NpbmNlX21zKmIKDVBhdHRlcm5DaGFuZ2USHgoaUEFUVEVSTl9DSEFOR0VfVU5TUEVDSUZJRUQQABIWChJQQVRURVJOX0NIQU5HRV9ORVcQARIZChVQQVRURVJOX0NIQU5HRV9SSVNJTkcQAkJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
+  fileDesc("CiNtaWxsc3RyZWFtL3YxL3NlYXJjaF9wYXR0ZXJucy5wcm90bxINbWlsbHN0cmVhbS52MSKPAQoTTGlzdFBhdHRlcm5zUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSDQoFcXVlcnkYAiABKAkSDQoFc2luY2UYAyABKAkSDQoFdW50aWwYBCABKAkSEQoJbmV3X3NpbmNlGAUgASgJEg0KBWxpbWl0GAYgASgNEhkKEWluY2x1ZGVfdW5jaGFuZ2VkGAcgASgIIqgCCgpMb2dQYXR0ZXJuEhAKCHRlbXBsYXRlGAEgASgJEg0KBWxldmVsGAIgASgJEhQKDGlzX2V4Y2VwdGlvbhgDIAEoCBINCgVjb3VudBgEIAEoBBIQCghmaXJzdF9tcxgFIAEoAxIPCgdsYXN0X21zGAYgASgDEg0KBXRyZW5kGAcgAygEEi4KB2V4YW1wbGUYCCABKAsyHS5taWxsc3RyZWFtLnYxLlBhdHRlcm5FeGFtcGxlEg0KBXF1ZXJ5GAkgASgJEiwKBmNoYW5nZRgKIAEoDjIcLm1pbGxzdHJlYW0udjEuUGF0dGVybkNoYW5nZRIUCgxyZWNlbnRfY291bnQYCyABKAQSDAoEcmlzZRgMIAEoARIRCgljb25kaXRpb24YDSABKAkiYQoOUGF0dGVybkV4YW1wbGUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEg4KBm9mZnNldBgDIAEoBBIMCgR0ZXh0GAQgASgJEg8KB3NlcnZpY2UYBSABKAkisQEKDlBhdHRlcm5TdW1tYXJ5Eg0KBWxpbmVzGAEgASgEEhYKDnRyZW5kX3N0YXJ0X21zGAIgASgDEhkKEXRyZW5kX2ludGVydmFsX21zGAMgASgEEhkKDG5ld19zaW5jZV9tcxgEIAEoA0gAiAEBEhgKEG9taXR0ZWRfcGF0dGVybnMYBSABKA0SFwoPdW5ncm91cGVkX2xpbmVzGAYgASgEQg8KDV9uZXdfc2luY2VfbXMqYgoNUGF0dGVybkNoYW5nZRIeChpQQVRURVJOX0NIQU5HRV9VTlNQRUNJRklFRBAAEhYKElBBVFRFUk5fQ0hBTkdFX05FVxABEhkKFVBBVFRFUk5fQ0hBTkdFX1JJU0lORxACQkcKEWRldi5taWxsc3RyZWFtLnYxUAFaMG1pbGxzdHJlYW0uZGV2L3Nkay9nby9taWxsc3RyZWFtL3YxO21pbGxzdHJlYW12MWIGcHJvdG8z");
 
 /**
  * The lines to group.
@@ -63,6 +63,13 @@ export type ListPatternsRequest = Message<"millstream.v1.ListPatternsRequest"> &
    * @generated from field: uint32 limit = 6;
    */
   limit: number;
+
+  /**
+   * With `new_since`, return the other patterns too, after those that changed.
+   *
+   * @generated from field: bool include_unchanged = 7;
+   */
+  includeUnchanged: boolean;
 };
 
 /**
@@ -79,7 +86,7 @@ export const ListPatternsRequestSchema: GenMessage<ListPatternsRequest> = /*@__P
  */
 export type LogPattern = Message<"millstream.v1.LogPattern"> & {
   /**
-   * Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception.
+   * Such as `Checkout of order <*> failed`, or `TimeoutError @ charge (payments.py)` for an exception. Its root cause follows ` < `.
    *
    * @generated from field: string template = 1;
    */
@@ -161,6 +168,13 @@ export type LogPattern = Message<"millstream.v1.LogPattern"> & {
    * @generated from field: double rise = 12;
    */
   rise: number;
+
+  /**
+   * The terms that `query` adds to the request's query. `NOT (CONDITION)` hides the pattern.
+   *
+   * @generated from field: string condition = 13;
+   */
+  condition: string;
 };
 
 /**
@@ -283,7 +297,7 @@ export const PatternSummarySchema: GenMessage<PatternSummary> = /*@__PURE__*/
  */
 export enum PatternChange {
   /**
-   * No comparison was requested.
+   * The pattern did not change, or no comparison was requested.
    *
    * @generated from enum value: PATTERN_CHANGE_UNSPECIFIED = 0;
    */
