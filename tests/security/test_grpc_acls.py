@@ -37,6 +37,7 @@ CASES = {
     "DeleteRecords": ({"deletions": [{"topic": "a", "before_offset": 0}]}, [("DELETE", A)]),
     "DescribeLogDirs": ({}, SEE_CLUSTER),
     "ListFields": ({"topics": ["a"], "query": "("}, [("READ", A)]),
+    "ListPatterns": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "Search": ({"topics": ["a"], "query": "("}, [("READ", A)]),
     "WriteLines": ({"topic": "a"}, [("WRITE", A)]),
     "Export": (LOGS, [("WRITE", A)]),

@@ -93,6 +93,13 @@ if TYPE_CHECKING:
         async_search_fields,
         search_fields,
     )
+    from millstream._search.patterns import (
+        LogPattern,
+        PatternExample,
+        PatternList,
+        async_search_patterns,
+        search_patterns,
+    )
     from millstream._search.results import (
         SearchCount,
         SearchFailure,
@@ -182,6 +189,13 @@ _MODULES = {
         "async_search_fields",
         "search_fields",
     ),
+    "_search.patterns": (
+        "LogPattern",
+        "PatternExample",
+        "PatternList",
+        "async_search_patterns",
+        "search_patterns",
+    ),
     "_search.results": (
         "SearchCount",
         "SearchFailure",
@@ -233,6 +247,7 @@ __all__ = [
     "LagReport",
     "LogDirInfo",
     "LogDirPartitionInfo",
+    "LogPattern",
     "MemberDescription",
     "NewTopic",
     "NodeInfo",
@@ -244,6 +259,8 @@ __all__ = [
     "PartitionLag",
     "PartitionReassignments",
     "PartitionUsage",
+    "PatternExample",
+    "PatternList",
     "PendingRetention",
     "Producer",
     "ProducerConfig",
@@ -277,9 +294,11 @@ __all__ = [
     "async_search",
     "async_search_counts",
     "async_search_fields",
+    "async_search_patterns",
     "search",
     "search_counts",
     "search_fields",
+    "search_patterns",
 ]
 __all__ += _errors.__all__
 

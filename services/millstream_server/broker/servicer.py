@@ -15,6 +15,7 @@ from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
@@ -128,6 +129,17 @@ class BrokerServicer:
                 async for response in responses:
                     yield response
 
+    async def list_patterns(
+        self, request: ListPatternsRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.ListPatternsResponse]:
+        """Yield the patterns of the records that match a query."""
+        from millstream_server.logs.queries.patterns.call import list_patterns
+
+        with self._open_stream("search"):
+            async with aclosing(list_patterns(self._searches, request, caller)) as responses:
+                async for response in responses:
+                    yield response
+
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""
         return await self._publishing.publish(request, caller)
@@ -181,7 +193,9 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
     return topics([request.topic])
 
 
-def _searched_topics(request: search_pb.SearchRequest | ListFieldsRequest) -> list[Resource]:
+def _searched_topics(
+    request: search_pb.SearchRequest | ListFieldsRequest | ListPatternsRequest,
+) -> list[Resource]:
     if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
         return [ANY_TOPIC]
     named = topics(entry for entry in request.topics if names_topic(entry))
@@ -261,6 +275,14 @@ SEARCH_SERVICE = Service(
     Row(
         "ListFields",
         BrokerServicer.list_fields,
+        Operation.READ,
+        _searched_topics,
+        api="search",
+        quotas=(REQUESTS, SEARCH_TIME),
+    ),
+    Row(
+        "ListPatterns",
+        BrokerServicer.list_patterns,
         Operation.READ,
         _searched_topics,
         api="search",

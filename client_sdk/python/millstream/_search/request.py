@@ -7,6 +7,7 @@ from millstream._errors import InvalidRequestError
 from millstream._search.core_fields import EPOCH
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1.search_fields_pb2 import ListFieldsRequest
+from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 
 #: A point in time, an age, milliseconds since the Unix epoch, or text that the broker parses.
 Time = datetime | timedelta | int | str
@@ -84,6 +85,29 @@ def fields_request(
         top=min(_integer("top", top, 0, "a number of values"), (1 << 32) - 1),
         fields=_texts("fields", fields),
         value_contains=_text("value_contains", part),
+    )
+
+
+def patterns_request(
+    topics: str | Iterable[str],
+    query: str,
+    *,
+    since: Time | None,
+    until: Time | None,
+    new_since: Time | None,
+    include_unchanged: bool,
+    limit: int,
+) -> ListPatternsRequest:
+    """Return the request that lists patterns. Raises InvalidRequestError."""
+    search = _request(topics, query, since, until)
+    return ListPatternsRequest(
+        topics=search.topics,
+        query=search.query,
+        since=search.since,
+        until=search.until,
+        new_since=_time("new_since", new_since),
+        include_unchanged=bool(include_unchanged),
+        limit=min(_integer("limit", limit, 1, "a number of patterns"), (1 << 32) - 1),
     )
 
 

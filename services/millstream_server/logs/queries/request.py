@@ -35,8 +35,8 @@ def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
     if request.cursor:
         position = Position.from_cursor(request)
     else:
-        since_ms = _time_ms("since", request.since, now_ms)
-        until_ms = _time_ms("until", request.until, now_ms)
+        since_ms = time_ms_in("since", request.since, now_ms)
+        until_ms = time_ms_in("until", request.until, now_ms)
         if since_ms is not None and until_ms is not None and since_ms >= until_ms:
             raise _invalid("until: must be later than since")
         position = Position(since_ms, until_ms, now_ms)
@@ -69,7 +69,8 @@ def _check_statistics(count: pb.SearchCounting) -> None:
         raise _invalid("top_by: must be `count` or one of the statistics, in the same spelling")
 
 
-def _time_ms(field: str, text: str, now_ms: int) -> int | None:
+def time_ms_in(field: str, text: str, now_ms: int) -> int | None:
+    """Resolve the time in a field of a request. Raises ServiceError INVALID_REQUEST."""
     if not text:
         return None
     if len(text) > _TIME_LENGTH_MAX:

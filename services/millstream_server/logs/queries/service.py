@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterator
 
 from millstream.v1 import search_service_pb2 as pb
 from millstream_metadata.security.principals import principal_text
@@ -40,6 +40,14 @@ class Searches:
     ) -> AsyncGenerator[pb.SearchResponse, None]:
         """Yield the responses of a search. With an aggregation, the request must have an empty
         ``count``, and the responses only report progress. Raises ServiceError."""
+        with self.admitted():
+            async with contextlib.aclosing(self.run(request, caller, aggregation)) as responses:
+                async for response in responses:
+                    yield response
+
+    @contextlib.contextmanager
+    def admitted(self) -> Iterator[SearchContext]:
+        """Count a call as a running search. Raises ServiceError THROTTLED."""
         context = self._context
         if self._running >= context.searches_max:
             raise ServiceError(
@@ -49,20 +57,27 @@ class Searches:
             )
         self._running += 1
         try:
-            scope = Scope(request.topics, context.log_topics, caller.access)
-            hints = check_query(request.query)
-            position = starting_position(request, context.clock.wall_ms())
-            await self._select_topics(request, scope, position, caller)
-            hints += scope.hints(self._routing.image, principal_text(caller.principal))
-            leaders = Leaders(context, caller)
-            search = Search(
-                context, leaders, self._memory, request, scope, position, hints, aggregation
-            )
-            async with contextlib.aclosing(search.responses()) as responses:
-                async for response in responses:
-                    yield response
+            yield context
         finally:
             self._running -= 1
+
+    async def run(
+        self, request: pb.SearchRequest, caller: Caller, aggregation: Aggregation | None = None
+    ) -> AsyncGenerator[pb.SearchResponse, None]:
+        """Like ``search``, for a call that has been admitted."""
+        context = self._context
+        scope = Scope(request.topics, context.log_topics, caller.access)
+        hints = check_query(request.query)
+        position = starting_position(request, context.clock.wall_ms())
+        await self._select_topics(request, scope, position, caller)
+        hints += scope.hints(self._routing.image, principal_text(caller.principal))
+        leaders = Leaders(context, caller)
+        search = Search(
+            context, leaders, self._memory, request, scope, position, hints, aggregation
+        )
+        async with contextlib.aclosing(search.responses()) as responses:
+            async for response in responses:
+                yield response
 
     async def _select_topics(
         self, request: pb.SearchRequest, scope: Scope, position: Position, caller: Caller

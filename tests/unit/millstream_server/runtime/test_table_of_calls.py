@@ -48,6 +48,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ("DeleteRecords", {"deletions": [{"topic": "a"}, {"topic": "b"}]}, "DELETE", [A, B]),
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
     ("ListFields", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
+    ("ListPatterns", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("Search", {"topics": ["a", "b"]}, "READ", [A, B]),
     ("Search", {"topics": ["a", "b*"]}, "READ", [A, ANY_TOPIC]),
     ("WriteLines", {"topic": "a"}, "WRITE", [A]),

@@ -44,4 +44,8 @@ def collector_for(request: pb.SearchSpanRequest, query: Term | None) -> Collecto
         from millstream_server.logs.queries.fields.collector import FieldCollector
 
         return FieldCollector(request)
+    if request.HasField("signatures"):
+        from millstream_server.logs.queries.patterns.collector import SignatureCounts
+
+        return SignatureCounts(request)
     return Counts(request) if request.HasField("count") else Hits(request, query)
