@@ -2,6 +2,7 @@
 
 import { createClient, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
+import { AlertService } from "@millstream/v1/alert_service_pb";
 import { BrokerService } from "@millstream/v1/broker_service_pb";
 import { GroupCoordinatorService } from "@millstream/v1/group_coordinator_service_pb";
 import { MetadataService } from "@millstream/v1/metadata_service_pb";
@@ -30,6 +31,7 @@ function transport(defaultTimeoutMs?: number) {
 
 const limited = transport(TIMEOUT_MS);
 
+export const alerts = createClient(AlertService, limited);
 export const broker = createClient(BrokerService, limited);
 export const coordinator = createClient(GroupCoordinatorService, limited);
 export const metadata = createClient(MetadataService, limited);
@@ -38,6 +40,7 @@ export const savedSearches = createClient(SavedSearchService, limited);
 export const security = createClient(SecurityService, limited);
 // A search may run for any length of time.
 export const { search, listFields, listPatterns } = createClient(SearchService, transport());
+export const { testAlertRule } = createClient(AlertService, transport());
 
 /** Waits until the broker knows the result of a metadata write, so that the next read shows it. */
 export async function visible(write: Promise<{ version: bigint }>): Promise<void> {

@@ -3,6 +3,7 @@
 import { HealthStatus } from "@millstream/v1/monitoring_service_pb";
 import { AclOperation, type DescribeCallerResponse } from "@millstream/v1/security_service_pb";
 import {
+  Bell,
   Compass,
   Keyboard,
   Layers,
@@ -18,6 +19,9 @@ import {
 } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
 import { AccessPage } from "../access/access_page";
+import { AlertsPage } from "../alerts/alerts_page";
+import { RulePage } from "../alerts/rule/rule_page";
+import { AttentionDot } from "../alerts/state";
 import { signOut } from "../api/credentials";
 import { useMay } from "../api/permissions";
 import { useHealth } from "../api/queries";
@@ -48,7 +52,8 @@ interface Props {
 
 function useSections(identity: DescribeCallerResponse, name: string) {
   const [onTopics, onGroups] = [useMay("anyTopic"), useMay("anyGroup")];
-  const seesCluster = useMay("cluster")(AclOperation.DESCRIBE);
+  const onCluster = useMay("cluster");
+  const seesCluster = onCluster(AclOperation.DESCRIBE);
   const sections = [
     {
       page: "logs",
@@ -56,6 +61,13 @@ function useSections(identity: DescribeCallerResponse, name: string) {
       icon: ScrollText,
       allowed: onTopics(AclOperation.READ),
       content: <LogsPage />,
+    },
+    {
+      page: "alerts",
+      title: "Alerts",
+      icon: Bell,
+      allowed: onTopics(AclOperation.READ) || onCluster(AclOperation.ALTER),
+      content: name ? <RulePage name={name} /> : <AlertsPage />,
     },
     {
       page: "topics",
@@ -123,6 +135,7 @@ export function Shell({ identity, disconnected, onSignIn }: Props) {
             >
               <Icon aria-hidden />
               {title}
+              {page === "alerts" && <AttentionDot />}
               {page === "cluster" && health && health.status !== HealthStatus.OK && (
                 <span
                   className={`dot ${healthTone(health.status)}`}

@@ -10,7 +10,8 @@ import os
 import socket
 import ssl
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
+from ipaddress import ip_address, ip_network
 from urllib.request import getproxies_environment, proxy_bypass
 
 import httpx
@@ -103,9 +104,14 @@ async def _finish_tasks() -> None:
 
 def _proxy_for(target: httpx.URL, tls: Callable[[], ssl.SSLContext]) -> httpx.Proxy | None:
     """Apply HTTPS_PROXY, HTTP_PROXY and NO_PROXY. As in Go, loopback never uses a proxy."""
-    url = getproxies_environment().get(target.scheme)
+    proxies = getproxies_environment()
+    url = proxies.get(target.scheme)
     if not url or is_loopback(target.host) or proxy_bypass(target.netloc.decode()):
         return None
+    for excluded in proxies.get("no", "").split(","):
+        with suppress(ValueError):  # the standard library knows names, but no CIDR ranges
+            if ip_address(target.host) in ip_network(excluded.strip(), strict=False):
+                return None
     if url.startswith("https://"):
         return httpx.Proxy(url, ssl_context=tls())
     if "://" in url and not url.startswith("http://"):

@@ -11,6 +11,7 @@ from millstream_server.alerts.delivery.notification import SAMPLES_MAX, Notifica
 from millstream_server.runtime.text.control_characters import visible
 
 _LENGTH_MAX = 400
+_YEAR_10000_MS = 253_402_300_800_000
 _DOT, _COLON = "\N{ONE DOT LEADER}", "\N{RATIO}"
 _SIMILAR = dict(zip("<>@`*~_#&|$]\\", "‹›＠ˋ∗∼＿＃＆¦＄］＼", strict=True))
 _SIMILAR |= {":": _COLON} | dict.fromkeys(".。．｡", _DOT)
@@ -66,5 +67,6 @@ def details(notification: Notification) -> list[str]:
 
 def iso_time(time_ms: int) -> str:
     """Return a time in the format of RFC 3339."""
+    time_ms = min(max(time_ms, 0), _YEAR_10000_MS - 1)  # a record can have any timestamp
     time = datetime.fromtimestamp(time_ms // 1000, UTC)
     return f"{time:%Y-%m-%dT%H:%M:%S}.{time_ms % 1000:03}Z"

@@ -1,0 +1,36 @@
+/** The rules, their history, and the destinations of notifications. */
+
+import { AclOperation } from "@millstream/v1/security_service_pb";
+import { Plus } from "lucide-react";
+import { useState } from "react";
+import { useMay } from "../api/permissions";
+import { useRoute } from "../route";
+import { Button } from "../ui/button";
+import { Page, Tabs } from "../ui/layout";
+import { Destinations } from "./destinations";
+import { History } from "./history";
+import { RuleDialog } from "./rule/rule_dialog";
+import { RuleList } from "./rule_list";
+import "../styles/alerts.css";
+
+const TITLES = { rules: "Rules", history: "History", destinations: "Destinations" };
+const ERRORS = { topics: ["logs.*"], query: "level>=error" };
+
+export function AlertsPage() {
+  const wanted = useRoute().params.get("tab");
+  const tab = wanted === "history" || wanted === "destinations" ? wanted : "rules";
+  const Section = { rules: RuleList, history: History, destinations: Destinations }[tab];
+  const [isCreating, setIsCreating] = useState(false);
+  const actions = useMay("anyTopic")(AclOperation.READ) && (
+    <Button kind="primary" icon={Plus} onClick={() => setIsCreating(true)}>
+      Create a rule
+    </Button>
+  );
+  return (
+    <Page title="Alerts" actions={actions}>
+      <Tabs titles={TITLES} current={tab} />
+      <Section />
+      {isCreating && <RuleDialog search={ERRORS} onClose={() => setIsCreating(false)} />}
+    </Page>
+  );
+}

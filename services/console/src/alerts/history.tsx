@@ -1,0 +1,103 @@
+/** Past firings, resolutions and failures, with links to their lines. */
+
+import { type AlertEvent, AlertEventKind } from "@millstream/v1/alert_service_pb";
+import { keepPreviousData, useQuery } from "@tanstack/react-query";
+import { alerts } from "../api/clients";
+import { placeId } from "../logs/model/line";
+import { href, setParams, useRoute } from "../route";
+import { escaped } from "../text/escapes";
+import { count } from "../text/numbers";
+import { dateTime } from "../text/times";
+import { Button } from "../ui/button";
+import { Badge, Card, type Tone } from "../ui/layout";
+import { Loaded } from "../ui/states";
+import { type Column, Table } from "../ui/table";
+import { linesHref } from "./links";
+import { groupText, valueText } from "./wording";
+
+const LIMITS = [100, 1_000, 10_000] as const;
+/** A longer list is reloaded less often. */
+const REFRESH_MS_PER_EVENT = 30;
+const KINDS: Partial<Record<AlertEventKind, [string, Tone]>> = {
+  [AlertEventKind.FIRING]: ["Fired", "bad"],
+  [AlertEventKind.RESOLVED]: ["Resolved", "ok"],
+  [AlertEventKind.FAILING]: ["Failed", "warning"],
+  [AlertEventKind.RECOVERED]: ["Recovered", "ok"],
+};
+
+/** The history of all rules, or of the rule with a name. */
+export function History({ name = "" }: { name?: string }) {
+  const wanted = Number(useRoute().params.get("events"));
+  const limit = LIMITS.find((choice) => choice === wanted) ?? LIMITS[0];
+  const nextLimit = LIMITS.find((choice) => choice > limit);
+  const query = useQuery({
+    queryKey: ["alert history", name, limit],
+    queryFn: ({ signal }) => alerts.listAlertHistory({ name, limit }, { signal }),
+    placeholderData: keepPreviousData,
+    refetchInterval: limit * REFRESH_MS_PER_EVENT,
+  });
+  const columns: Column<AlertEvent>[] = [
+    { title: "Time", cell: ({ timeMs }) => <span className="alert-time">{dateTime(timeMs)}</span> },
+    { title: "Event", cell: (event) => <Kind event={event} /> },
+    { title: "Details", cell: (event) => <Details event={event} showsRule={!name} /> },
+    { title: "Value", cell: ({ value }) => valueText(value), numeric: true, minor: true },
+  ];
+  const aside = query.data?.limitReached && (
+    <div className="actions">
+      <span className="muted">These are the latest {count(query.data.events.length)} events.</span>
+      {nextLimit && (
+        <Button onClick={() => setParams({ events: String(nextLimit) })}>Load older events</Button>
+      )}
+    </div>
+  );
+  return (
+    <Card title="History" aside={aside}>
+      <Loaded query={query}>
+        {({ events }) => (
+          <Table
+            name="events"
+            columns={columns}
+            rows={events}
+            rowKey={({ id, kind, message }) => `${id} ${kind} ${message}`}
+            empty="There are no events."
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Kind({ event }: { event: AlertEvent }) {
+  const [title, tone] = KINDS[event.kind] ?? ["Other", "neutral"];
+  return (
+    <span className="alert-badges">
+      <Badge tone={tone}>{title}</Badge>
+      {event.muted && <Badge tone="neutral">Muted</Badge>}
+    </span>
+  );
+}
+
+function Details({ event, showsRule }: { event: AlertEvent; showsRule: boolean }) {
+  const linkTo = (open = "") => linesHref(event, event.timeMs, event.timeMs, { open });
+  return (
+    <span className="described alert-summary">
+      {showsRule && (
+        <a className="name" href={href("alerts", event.rule)}>
+          {event.rule}
+        </a>
+      )}
+      <span>{groupText(event.group)}</span>
+      <small>{escaped(event.message)}</small>
+      {event.kind === AlertEventKind.FIRING && (
+        <span className="links">
+          <a href={linkTo()}>Show the lines</a>
+          {event.samples.map(placeId).map((place, index) => (
+            <a key={place} href={linkTo(place)}>
+              Sample {index + 1}
+            </a>
+          ))}
+        </span>
+      )}
+    </span>
+  );
+}

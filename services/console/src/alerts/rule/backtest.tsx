@@ -1,0 +1,102 @@
+/** Shows when a rule would have fired. */
+
+import {
+  AlertKind,
+  type AlertRule,
+  type TestAlertRuleResponse,
+} from "@millstream/v1/alert_service_pb";
+import { skipToken, useQuery } from "@tanstack/react-query";
+import { History } from "lucide-react";
+import { useState } from "react";
+import { testAlertRule } from "../../api/clients";
+import { counted } from "../../text/numbers";
+import { period } from "../../text/times";
+import { Button } from "../../ui/button";
+import { Loaded } from "../../ui/states";
+import { valueText } from "../wording";
+import { Firings, Warnings } from "./firings";
+
+const PERIODS = { "1h": "Last hour", "1d": "Last day", "7d": "Last 7 days" };
+
+interface Props {
+  /** Returns the rule, given the data of the surrounding form, if there is one. */
+  rule: (form: FormData) => AlertRule;
+  /** Changes with the rule's condition, which cancels the test and discards its result. */
+  version: number;
+}
+
+export function Backtest({ rule, version }: Props) {
+  const [since, setSince] = useState("1d");
+  const [started, setStarted] = useState<{ form: FormData; version: number; atMs: number }>();
+  const test = started?.version === version ? started : undefined;
+  const query = useQuery({
+    queryKey: ["backtest", test?.atMs, since],
+    queryFn: test
+      ? async ({ signal }) => {
+          const value = rule(test.form);
+          const result = await testAlertRule(
+            { subject: { case: "rule", value }, since },
+            { signal },
+          );
+          return { rule: value, result };
+        }
+      : skipToken,
+    refetchInterval: false,
+    staleTime: "static",
+    gcTime: 0,
+  });
+  return (
+    <div className="form backtest">
+      <div className="actions">
+        <Button
+          icon={History}
+          onClick={({ currentTarget }) =>
+            setStarted({
+              form: new FormData(currentTarget.form ?? undefined),
+              version,
+              atMs: Date.now(),
+            })
+          }
+        >
+          Test against the past
+        </Button>
+        <select
+          aria-label="Period of the test"
+          value={since}
+          onChange={(event) => setSince(event.target.value)}
+        >
+          {Object.entries(PERIODS).map(([value, title]) => (
+            <option key={value} value={value}>
+              {title}
+            </option>
+          ))}
+        </select>
+      </div>
+      {test && <Loaded query={query}>{(tested) => <Result {...tested} />}</Loaded>}
+    </div>
+  );
+}
+
+function Result({ rule, result }: { rule: AlertRule; result: TestAlertRuleResponse }) {
+  const { firings, firingsTotal, peakValue } = result;
+  return (
+    <>
+      <Warnings warnings={result.warnings} />
+      <div className="preview">
+        <p role="status">
+          <b>
+            The rule would{" "}
+            {firingsTotal ? `have fired ${counted(firingsTotal, "time")}` : "not have fired"}
+          </b>{" "}
+          from {period(Number(result.sinceMs), Number(result.untilMs))}.
+          {rule.kind === AlertKind.THRESHOLD &&
+            peakValue !== undefined &&
+            ` The highest value was ${valueText(peakValue)}.`}
+        </p>
+        {firings.length > 0 && (
+          <Firings rule={rule} firings={firings} total={firingsTotal} isTest />
+        )}
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,73 @@
+/** The results of evaluating a rule, now or in a test. */
+
+import { type AlertFiring, AlertKind, type AlertRule } from "@millstream/v1/alert_service_pb";
+import { sentence } from "../../api/failure";
+import { escaped } from "../../text/escapes";
+import { count, duration } from "../../text/numbers";
+import { dateTime } from "../../text/times";
+import { Notice } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { linesHref } from "../links";
+import { groupText, valueText } from "../wording";
+
+interface Props {
+  rule: AlertRule;
+  firings: AlertFiring[];
+  total: number;
+  isTest?: boolean;
+}
+
+export function Firings({ rule, firings, total, isTest }: Props) {
+  // The window of a silence is empty, so its link also shows the last lines before it.
+  const windowMs = rule.windowMs + (rule.kind === AlertKind.SILENCE ? 3_600_000n : 0n);
+  const columns: Column<AlertFiring>[] = [
+    {
+      title: "Lines",
+      cell: ({ group, query, sinceMs, untilMs }) => (
+        <a
+          className="wrap"
+          href={linesHref({ topics: rule.topics, query, windowMs }, sinceMs, untilMs)}
+          // Leaving the page would discard a rule that is not saved.
+          target={isTest ? "_blank" : undefined}
+        >
+          {groupText(group) || "All matching lines"}
+        </a>
+      ),
+    },
+    {
+      title: "Fired",
+      cell: ({ sinceMs }) => <span className="alert-time">{dateTime(sinceMs)}</span>,
+    },
+    { title: isTest ? "Peak" : "Value", cell: ({ value }) => valueText(value), numeric: true },
+  ];
+  const lasted: Column<AlertFiring> = {
+    title: "Duration",
+    cell: ({ sinceMs, untilMs }) => (untilMs ? duration(untilMs - sinceMs) : "still firing"),
+    numeric: true,
+    minor: true,
+  };
+  return (
+    <>
+      {total > firings.length && (
+        <p className="muted">
+          Only {count(firings.length)} of {count(total)} are listed.
+        </p>
+      )}
+      <Table
+        name={isTest ? "firings" : "groups"}
+        columns={isTest ? [...columns, lasted] : columns}
+        rows={firings}
+        rowKey={({ query, sinceMs }) => `${sinceMs} ${query}`}
+        empty=""
+      />
+    </>
+  );
+}
+
+export function Warnings({ warnings }: { warnings: string[] }) {
+  return warnings.map((warning) => (
+    <Notice key={warning} tone="warning">
+      {escaped(sentence(warning))}
+    </Notice>
+  ));
+}

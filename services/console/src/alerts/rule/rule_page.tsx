@@ -1,0 +1,144 @@
+/** One rule: its problems, firing groups, definition and history. */
+
+import { AlertState } from "@millstream/v1/alert_service_pb";
+import { Bell, BellOff, Pencil, SearchX, Trash2 } from "lucide-react";
+import { type ReactNode, useState } from "react";
+import { sentence } from "../../api/failure";
+import { useFailure } from "../../api/queries";
+import { href } from "../../route";
+import { escaped } from "../../text/escapes";
+import { dateTime } from "../../text/times";
+import { Button } from "../../ui/button";
+import { Card, Page } from "../../ui/layout";
+import { Empty, Loaded, Notice } from "../../ui/states";
+import { History } from "../history";
+import { type StoredAlert, useAlerts } from "../queries";
+import { StateBadges } from "../state";
+import { conditionOf, groupText, valueText } from "../wording";
+import { DeleteDialog, MuteDialog, UnmuteDialog } from "./action_dialogs";
+import { Backtest } from "./backtest";
+import { Firings, Warnings } from "./firings";
+import { RuleDialog } from "./rule_dialog";
+
+const PARENT = { page: "alerts", title: "Alerts" };
+
+export function RulePage({ name }: { name: string }) {
+  const query = useAlerts(name);
+  const [dialog, setDialog] = useState<ReactNode>();
+  if (useFailure(query)?.reason === "UNKNOWN_RESOURCE") {
+    return (
+      <Page title={name} parent={PARENT}>
+        <Empty icon={SearchX} title="There is no such rule">
+          <p>It may have been deleted, or you may not have access to its topics.</p>
+        </Empty>
+        <History name={name} />
+      </Page>
+    );
+  }
+  const alert = query.data?.[0];
+  const props = { name, onClose: () => setDialog(undefined) };
+  const actions = alert?.editable && (
+    <>
+      <Button
+        icon={Pencil}
+        onClick={() => setDialog(<RuleDialog stored={alert.rule} onClose={props.onClose} />)}
+      >
+        Edit
+      </Button>
+      <Button icon={BellOff} onClick={() => setDialog(<MuteDialog {...props} />)}>
+        Mute
+      </Button>
+      {alert.mutedUntilMs > 0 && (
+        <Button icon={Bell} onClick={() => setDialog(<UnmuteDialog {...props} />)}>
+          Unmute
+        </Button>
+      )}
+      <Button icon={Trash2} onClick={() => setDialog(<DeleteDialog {...props} />)}>
+        Delete
+      </Button>
+    </>
+  );
+  return (
+    <Page
+      title={name}
+      parent={PARENT}
+      badge={alert && <StateBadges alert={alert} />}
+      actions={actions}
+    >
+      <Loaded query={query}>
+        {() =>
+          alert && (
+            <>
+              <Status alert={alert} />
+              <Definition alert={alert} />
+              <History name={name} />
+            </>
+          )
+        }
+      </Loaded>
+      {dialog}
+    </Page>
+  );
+}
+
+function Status({ alert: { rule, status, mutedUntilMs, muteReason } }: { alert: StoredAlert }) {
+  const isFailing = status?.state === AlertState.FAILING;
+  return (
+    <>
+      {status?.error && (
+        <Notice tone={isFailing ? "bad" : "warning"}>
+          {isFailing && "The rule cannot be evaluated. "}
+          {escaped(sentence(status.error))}
+        </Notice>
+      )}
+      {status?.deliveryError && (
+        <Notice tone="bad">Delivery failed: {escaped(status.deliveryError)}</Notice>
+      )}
+      <Warnings warnings={status?.warnings ?? []} />
+      {mutedUntilMs > 0 && (
+        <Notice tone="info">
+          The rule is muted until {dateTime(mutedUntilMs)}.{" "}
+          {muteReason && escaped(sentence(muteReason))}
+        </Notice>
+      )}
+      {!!status?.firing.length && (
+        <Card title="Firing now">
+          <Firings rule={rule} firings={status.firing} total={status.firingTotal} />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Definition({ alert: { rule, status, owner, source, updatedMs } }: { alert: StoredAlert }) {
+  const facts: Record<string, ReactNode> = {
+    Condition: escaped(conditionOf(rule)),
+    Topics: <code>{rule.topics.join(", ")}</code>,
+    Query: rule.query && <code>{escaped(rule.query)}</code>,
+    "Last value":
+      status?.value !== undefined &&
+      `${valueText(status.value)} at ${dateTime(status.evaluatedMs)}`,
+    Destinations: rule.destinations.join(", ") || "None, so the rule sends no notifications",
+    Description: escaped(rule.description),
+    Labels: groupText(rule.labels),
+    Owner: escaped(owner),
+    Source: source && `${escaped(source)} (applying it again replaces edits made here)`,
+  };
+  const search = href("logs", "", { topics: rule.topics.join(","), q: rule.query });
+  return (
+    <Card title="Rule" aside={<a href={search}>Open the search</a>}>
+      <dl className="rule-facts">
+        {Object.entries(facts).map(
+          ([term, value]) =>
+            value && (
+              <div key={term}>
+                <dt>{term}</dt>
+                <dd>{value}</dd>
+              </div>
+            ),
+        )}
+      </dl>
+      <Backtest rule={() => rule} version={Number(updatedMs)} />
+    </Card>
+  );
+}

@@ -1,0 +1,111 @@
+/** All rules, with those that need attention first. */
+
+import { Bell } from "lucide-react";
+import { sentence } from "../api/failure";
+import { href } from "../route";
+import { escaped } from "../text/escapes";
+import { count, counted, UNKNOWN } from "../text/numbers";
+import { ago } from "../text/times";
+import { Card } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+import { type Column, FilterBox, Table, useFilter } from "../ui/table";
+import { type StoredAlert, useAlerts } from "./queries";
+import { StateBadges, stateOf } from "./state";
+import { conditionOf, groupText, valueText } from "./wording";
+
+const GROUPS_MAX = 3;
+const COLUMNS: Column<StoredAlert>[] = [
+  { title: "Rule", cell: (alert) => <Summary alert={alert} />, sortKey: ({ rule }) => rule.name },
+  {
+    title: "State",
+    cell: (alert) => <StateBadges alert={alert} />,
+    sortKey: (alert) => stateOf(alert).rank,
+  },
+  {
+    title: "Value",
+    cell: ({ status }) => valueText(status?.value),
+    sortKey: ({ status }) => status?.value,
+    numeric: true,
+  },
+  {
+    title: "Changed",
+    cell: ({ status }) => (status?.sinceMs ? ago(status.sinceMs) : UNKNOWN),
+    sortKey: ({ status }) => status?.sinceMs,
+    minor: true,
+  },
+  {
+    title: "Destinations",
+    cell: ({ rule }) => (
+      <span className="wrap">
+        {rule.destinations.join(", ") || <span className="muted">none</span>}
+      </span>
+    ),
+    minor: true,
+  },
+];
+
+export function RuleList() {
+  const matches = useFilter();
+  return (
+    <Loaded query={useAlerts()}>
+      {(all) =>
+        all.length ? (
+          <Card title={counted(all.length, "rule")} aside={<FilterBox label="Filter the rules" />}>
+            <Table
+              name="rules"
+              columns={COLUMNS}
+              rows={all.filter((alert) =>
+                [
+                  alert.rule.name,
+                  alert.rule.query,
+                  ...alert.rule.topics,
+                  stateOf(alert).title,
+                ].some(matches),
+              )}
+              rowKey={({ rule }) => rule.name}
+              sort="State"
+              empty="No rule matches the filter."
+            />
+          </Card>
+        ) : (
+          <Card>
+            <Empty icon={Bell} title="There are no alert rules">
+              <p>
+                A rule notifies you when a search finds too many lines, no lines, or a new kind of
+                error. Create a rule here, or from any search on the Logs page.
+              </p>
+            </Empty>
+          </Card>
+        )
+      }
+    </Loaded>
+  );
+}
+
+function Summary({ alert: { rule, status } }: { alert: StoredAlert }) {
+  const groups = status?.firing.slice(0, GROUPS_MAX).map(({ group }) => groupText(group)) ?? [];
+  const more = (status?.firingTotal ?? 0) - groups.length;
+  return (
+    <span className="described alert-summary">
+      <a className="name" href={href("alerts", rule.name)}>
+        {rule.name}
+      </a>
+      <small>{escaped(conditionOf(rule))}</small>
+      {groups.some(Boolean) && (
+        <small className="bad">
+          {groups.join("; ")}
+          {more > 0 && ` and ${count(more)} more`}
+        </small>
+      )}
+      {status?.error && <small className="warning">{escaped(sentence(status.error))}</small>}
+      {status?.deliveryError && (
+        <small className="warning">Delivery failed: {escaped(status.deliveryError)}</small>
+      )}
+      {status?.warnings.map((warning) => (
+        <small key={warning} className="warning">
+          {escaped(sentence(warning))}
+        </small>
+      ))}
+    </span>
+  );
+}

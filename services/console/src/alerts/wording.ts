@@ -1,0 +1,50 @@
+/** Describes rules and their values, and converts the durations in their forms. */
+
+import { AlertKind, type AlertRule } from "@millstream/v1/alert_service_pb";
+import { oneLine } from "../text/escapes";
+import { duration, listed, UNKNOWN } from "../text/numbers";
+
+const PRECISE = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 15 });
+const UNIT_MS = { w: 6048e5, d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 };
+const DURATION_PART = /(\d+(?:\.\d+)?) *(ms|min|[smhdw])/g;
+
+export function valueText(value: number | undefined): string {
+  if (value === undefined) return UNKNOWN;
+  return PRECISE.format(Math.abs(value) >= 1000 ? Math.round(value) : Number(value.toPrecision(4)));
+}
+
+export function conditionOf(rule: AlertRule): string {
+  const groups = rule.groupBy.length ? `, for each ${listed(rule.groupBy)}` : "";
+  const window = `${duration(rule.windowMs)}${groups}`;
+  if (rule.kind === AlertKind.SILENCE) return `No lines for ${window}`;
+  if (rule.kind === AlertKind.NEW_PATTERN) {
+    return `A pattern that did not occur in the previous ${duration(rule.baselineMs)}`;
+  }
+  const above = PRECISE.format(rule.above);
+  if (rule.statistic) return `${rule.statistic} above ${above} in ${window}`;
+  return `More than ${above} ${rule.above === 1 ? "line" : "lines"} in ${window}`;
+}
+
+export function groupText(group: Record<string, string>): string {
+  const pairs = Object.entries(group).map(([field, value]) => `${field}=${value || '""'}`);
+  return oneLine(pairs.toSorted().join(", "), 300);
+}
+
+/** Returns a duration without rounding, such as `90s`, or an empty string for zero. */
+export function durationInput(ms: bigint): string {
+  const [unit, size] = Object.entries(UNIT_MS).find(([, size]) => Number(ms) % size === 0) ?? [];
+  return ms && size ? `${Number(ms) / size}${unit}` : "";
+}
+
+/** Parses a duration such as `5m` or `1h30m`. The error names the field by its `label`. */
+export function parseDuration(text: string, label: string): bigint {
+  let total = 0;
+  const rest = text.replace(DURATION_PART, (_, number, unit) => {
+    total += Number(number) * UNIT_MS[unit.replace("min", "m") as keyof typeof UNIT_MS];
+    return "";
+  });
+  if (rest.trim() || total < 1 || total > Number.MAX_SAFE_INTEGER) {
+    throw new Error(`“${label}” needs a duration such as 30s, 5m, 2h or 1d.`);
+  }
+  return BigInt(Math.round(total));
+}

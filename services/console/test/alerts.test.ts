@@ -1,0 +1,18 @@
+import { expect, test } from "vitest";
+import { durationInput, parseDuration, valueText } from "../src/alerts/wording";
+
+test.each([1_001n, 90_000n, 300_000n, 604_800_000n])("editing keeps a window of %s ms", (ms) => {
+  expect(parseDuration(durationInput(ms), "Within")).toBe(ms);
+});
+
+test.each(["1h30m", "1.5h", " 1 h 30 min "])("%j is a duration", (text) => {
+  expect(parseDuration(text, "Within")).toBe(5_400_000n);
+});
+
+test.each(["", "5", "0s", "-5m", "5 months", `${"9".repeat(30)}d`])("%j is no duration", (text) => {
+  expect(() => parseDuration(text, "Within")).toThrow("“Within” needs a duration");
+});
+
+test("counts are exact, and small statistics keep their digits", () => {
+  expect([1234567, 0.00123456, 0].map(valueText)).toEqual(["1,234,567", "0.001235", "0"]);
+});
