@@ -102,6 +102,8 @@ if TYPE_CHECKING:
     )
     from millstream._search.results import (
         SearchCount,
+        SearchCounts,
+        SearchCut,
         SearchFailure,
         SearchHit,
         SearchPage,
@@ -198,6 +200,8 @@ _MODULES = {
     ),
     "_search.results": (
         "SearchCount",
+        "SearchCounts",
+        "SearchCut",
         "SearchFailure",
         "SearchHit",
         "SearchPage",
@@ -276,6 +280,8 @@ __all__ = [
     "RetentionPreview",
     "Search",
     "SearchCount",
+    "SearchCounts",
+    "SearchCut",
     "SearchFailure",
     "SearchHit",
     "SearchPage",

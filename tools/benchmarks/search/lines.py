@@ -4,7 +4,7 @@ Every request has fresh IDs, because repeated lines would flatter both compressi
 """
 
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from random import Random
 from typing import NamedTuple
@@ -79,6 +79,8 @@ class Facts:
         self.histogram: Counter[tuple[int, str]] = Counter()
         #: The number of the gateway's lines by path and status.
         self.responses: Counter[tuple[str, str]] = Counter()
+        #: For each path, the number of the gateway's lines with each duration.
+        self.durations: defaultdict[str, Counter[int]] = defaultdict(Counter)
 
     def field_hits(self, since_ms: int = 0) -> int:
         """Return the number of lines that match the field query."""
@@ -107,7 +109,7 @@ class Lines:
             time_ms = self.start_ms + (self.end_ms - self.start_ms) * written // self.count
             time_text, bucket_ms = format_timestamp(time_ms), time_ms - time_ms % BUCKET_MS
             trace_id, request_id = random.randbytes(16).hex(), random.randbytes(4).hex()
-            steps, response = _request(random, order)
+            steps, response, duration_ms = _request(random, order)
             if not has_rare_line and written >= self.count // 3:
                 steps, has_rare_line = [_RARE_STEP, *steps], True
             del steps[self.count - written :]
@@ -126,13 +128,14 @@ class Lines:
                     facts.errors.append((time_ms, service))
                 if service == "gateway":
                     facts.responses[response] += 1
+                    facts.durations[response[0]][duration_ms] += 1
                 yield time_ms, value
             written += len(steps)
             order += 1
 
 
-def _request(random: Random, order: int) -> tuple[list[_Step], tuple[str, str]]:
-    """Return the lines of a request, and its path and status."""
+def _request(random: Random, order: int) -> tuple[list[_Step], tuple[str, str], int]:
+    """Return the lines of a request, its path and status, and its duration."""
     choice, number = random.choice, random.randrange
     user, item = int(random.paretovariate(0.3)) % 200_000, choice(_ITEMS)
     path, status = f"/products/{item}", choice(_STATUSES)
@@ -161,4 +164,4 @@ def _request(random: Random, order: int) -> tuple[list[_Step], tuple[str, str]]:
         ("auth", "INFO", "session", f"Session of user {user} is valid", ""),
         ("gateway", "INFO", "access", f"GET {path} {status}", access),
     ]
-    return steps, (path, str(status))
+    return steps, (path, str(status)), took_ms + 2

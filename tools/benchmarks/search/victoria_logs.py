@@ -53,7 +53,8 @@ class VictoriaLogs:
         if not question.by:
             return len(self._rows(question.logsql))
         bucket = f"_time:{question.every_ms}ms, " if question.every_ms else ""
-        stats = f"stats by ({bucket}{', '.join(question.by)}) count() hits"
+        function = f"quantile(0.95, {question.p95_of})" if question.p95_of else "count()"
+        stats = f"stats by ({bucket}{', '.join(question.by)}) {function} hits"
         counts = {}
         for row in self._rows(f"{question.logsql} | {stats}"):
             start_ms = [datetime.fromisoformat(row["_time"]).timestamp() * 1000] if bucket else []

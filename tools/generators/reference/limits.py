@@ -77,6 +77,8 @@ A limit that names a [setting](settings.md) is that setting's default. [Guarante
 | A hit | {hits._HIT_MIB_MAX} MiB |
 | Nesting of a JSON line | {deep_json.DEPTH_MAX:,} levels. A deeper line is searched as text. |
 | Groups in a count | {totals._GROUPS_MAX:,}, by {request._COUNT_FIELDS_MAX} fields |
+| Statistics in a count | {request._STATISTICS_MAX} |
+| Top values of a count | {request._TOP_MAX:,} |
 
 ## The cluster
 

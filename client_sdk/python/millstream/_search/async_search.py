@@ -10,8 +10,8 @@ from millstream._client.options import ClientOptions
 from millstream._errors import ClientClosedError
 from millstream._search.arrow import as_batch, hits_schema
 from millstream._search.base import SearchBase
-from millstream._search.request import Time, counts_request, hits_request
-from millstream._search.results import SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream._search.request import Time, add_statistics, counts_request, hits_request
+from millstream._search.results import SearchCounts, SearchHit, SearchPage, SearchProgress
 from millstream._search.stream import new_stream
 
 
@@ -112,6 +112,10 @@ async def async_search_counts(
     query: str = "",
     *,
     by: str | Iterable[str] = (),
+    stats: str | Iterable[str] = (),
+    top: int | None = None,
+    top_by: str = "count",
+    allow_cut: bool = False,
     every: timedelta | int | None = None,
     origin: datetime | int | None = None,
     since: Time | None = None,
@@ -119,11 +123,12 @@ async def async_search_counts(
     on_progress: Callable[[SearchProgress], object] | None = None,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
-) -> list[SearchCount]:
+) -> SearchCounts:
     """Like ``search_counts``, but for asyncio."""
     request = counts_request(
         topics, query, by=by, every=every, origin=origin, since=since, until=until
     )
+    add_statistics(request.count, stats, top=top, top_by=top_by, allow_cut=allow_cut)
     stream = new_stream(request, allow_partial, settings)
     async with aclosing(AsyncSearch(stream).pages()) as pages:
         async for page in pages:

@@ -1,5 +1,6 @@
 """Converts the arguments of a search to its request. The broker checks their meaning."""
 
+import re
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 
@@ -13,6 +14,36 @@ from millstream.v1.search_patterns_pb2 import ListPatternsRequest
 Time = datetime | timedelta | int | str
 _MILLISECOND = timedelta(milliseconds=1)
 _INT64_MAX = (1 << 63) - 1
+_UINT32_MAX = (1 << 32) - 1
+# A comma separates statistics, except within quotes or parentheses.
+_STATISTIC = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\([^()"]*\)|[^,])+')
+
+
+def statistic_names(stats: str | Iterable[str], top_by: str) -> list[str]:
+    """Return the distinct statistics that a count needs. Raises InvalidRequestError."""
+    texts = _texts("stats", stats)
+    names = [name.strip() for text in texts for name in _STATISTIC.findall(text) or [text]]
+    names.append(_text("top_by", top_by).strip())
+    return [name for name in dict.fromkeys(names) if name != "count"]
+
+
+def add_statistics(
+    count: pb.SearchCounting,
+    stats: str | Iterable[str],
+    *,
+    top: int | None,
+    top_by: str,
+    allow_cut: bool,
+) -> None:
+    """Add statistics and a ranking to the request of a count. Raises InvalidRequestError."""
+    count.statistics.extend(statistic_names(stats, top_by))
+    count.allow_cut = bool(allow_cut)
+    if top_by != "count":
+        count.top_by = top_by.strip()
+    if top is not None:
+        if not count.fields:
+            raise InvalidRequestError("top requires by")
+        count.top = min(_UINT32_MAX, _integer("top", top, 1, "a number of values"))
 
 
 def hits_request(

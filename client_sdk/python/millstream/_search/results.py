@@ -1,5 +1,6 @@
 """The types in which applications receive the results of a search."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -69,6 +70,22 @@ class SearchFailure:
 
 
 @dataclass(frozen=True, slots=True)
+class SearchCut:
+    """Describes the series, or combinations of values, that a count omits. The figures of the
+    returned groups are complete."""
+
+    returned_series: int
+    # None if there were too many series to count.
+    total_series: int | None
+    # No omitted series ranks higher than a returned one.
+    ranking_is_exact: bool
+    # No omitted series has a larger value of `top_by`. None if none has a value.
+    omitted_max: float | None
+    # The same facts as sentences for people.
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class SearchProgress:
     """How far a search has come. Times are in milliseconds since the Unix epoch."""
 
@@ -120,6 +137,24 @@ class SearchCount:
     # The number of hits in all groups of the time bucket, with each line counted once. None from
     # brokers of version 0.3.0, whose groups never overlap.
     bucket_total: int | None = field(default=None, compare=False, repr=False)
+    # Each statistic under its name in `stats`. None if the group has no numbers in the field.
+    stats: dict[str, int | float | None] = field(default_factory=dict, hash=False)
+    # The relative error of each statistic that is an estimate.
+    relative_errors: dict[str, float] = field(default_factory=dict, compare=False)
+    # The number of values that were not numbers, for each statistic that skipped any.
+    skipped: dict[str, int] = field(default_factory=dict, compare=False)
+
+    def __repr__(self) -> str:
+        names = ["values", "bucket_start_ms", "count"]
+        names += [name for name in ("stats", "relative_errors", "skipped") if getattr(self, name)]
+        return f"SearchCount({', '.join(f'{name}={getattr(self, name)!r}' for name in names)})"
+
+
+class SearchCounts(list[SearchCount]):
+    """The groups of a count."""
+
+    #: None if the list has all groups.
+    cut: SearchCut | None = None
 
 
 def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
@@ -173,15 +208,42 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
     )
 
 
-def count_from_proto(count: pb.SearchCount) -> SearchCount:
-    """Convert a count from its Protobuf message."""
-    return SearchCount(
+def count_from_proto(count: pb.SearchCount, names: Sequence[str]) -> SearchCount:
+    """Convert a count, whose statistics have these names, from its Protobuf message."""
+    converted = SearchCount(
         tuple(count.values),
         _optional(count, "bucket_start_ms"),
         count.count,
         count.condition,
         count.bucket_total or None,
     )
+    for name, statistic in zip(names, count.statistics, strict=True) if names else ():
+        converted.stats[name] = _number(statistic)
+        if statistic.relative_error:
+            converted.relative_errors[name] = statistic.relative_error
+        if statistic.skipped_values:
+            converted.skipped[name] = statistic.skipped_values
+    return converted
+
+
+def cut_from_proto(cut: pb.SearchCut) -> SearchCut:
+    """Convert a cut from its Protobuf message."""
+    return SearchCut(
+        cut.returned_series,
+        _optional(cut, "total_series"),
+        cut.ranking_is_exact,
+        _optional(cut, "omitted_max"),
+        cut.message,
+    )
+
+
+def _number(statistic: pb.SearchStatistic) -> int | float | None:
+    if statistic.large_integer:
+        return int(statistic.large_integer)
+    if not statistic.HasField("value"):
+        return None
+    value = statistic.value
+    return int(value) if value.is_integer() and abs(value) < 1 << 53 else value
 
 
 def _optional(message: Any, name: str) -> Any:

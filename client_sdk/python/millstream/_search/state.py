@@ -6,15 +6,16 @@ from typing import Any
 from google.protobuf.message import Message
 
 from millstream._client.offsets import TopicPartition
-from millstream._errors import IncompleteSearchError
+from millstream._errors import IncompleteSearchError, UnsupportedError
 from millstream._errors.status import from_code
 from millstream._loggers import get_logger
 from millstream._search.results import (
-    SearchCount,
+    SearchCounts,
     SearchFailure,
     SearchPage,
     SearchProgress,
     count_from_proto,
+    cut_from_proto,
     hit_from_proto,
     progress_from_proto,
 )
@@ -35,11 +36,14 @@ class SearchState:
 
     def __init__(self, request: pb.SearchRequest, *, allow_partial: bool) -> None:
         self._request = request
+        self._needs_statistics = bool(request.count.statistics or request.count.top)
+        if self._needs_statistics:
+            self.unsupported = "cannot compute statistics or top values before version 0.4.0"
         self._allow_partial = allow_partial
         self._progress = SearchProgress()
         # The progress when the previous call failed.
         self._earlier = SearchProgress()
-        self.counts: list[SearchCount] = []
+        self.counts = SearchCounts()
 
     @property
     def follows(self) -> bool:
@@ -53,10 +57,15 @@ class SearchState:
 
     def begin_call(self) -> Message:
         """Return the request for the next call. Counts have no cursor, so they start again."""
-        self.counts = []
+        self.counts = SearchCounts()
         if self._request.cursor:
             self._earlier = self._progress
         return self._request
+
+    def check_supported(self, response: pb.SearchResponse) -> None:
+        """Raise UnsupportedError if the broker has ignored a part of the request."""
+        if self._needs_statistics and not response.progress.supports_statistics:
+            raise UnsupportedError("upgrade the broker")
 
     def take(self, response: pb.SearchResponse) -> SearchPage:
         """Record a response, and return its page."""
@@ -65,7 +74,10 @@ class SearchState:
         request.cursor = response.cursor
         if request.HasField("limit") and not progress.following:
             request.limit -= len(response.hits)
-        self.counts += map(count_from_proto, response.counts)
+        names = request.count.statistics[:]
+        self.counts.extend(count_from_proto(count, names) for count in response.counts)
+        if response.progress.HasField("cut"):
+            self.counts.cut = cut_from_proto(response.progress.cut)
         if request.follow:
             known = set(map(_identity, self._progress.failures))
             if new := tuple(

@@ -126,6 +126,7 @@ class SearchStream:
             self._silence = None
             overdue.cancel()
         if isinstance(response, self.state.response_type):
+            self.state.check_supported(response)
             return response
         if self.state.follows:
             raise UnavailableError(f"{self._address} closed the search")

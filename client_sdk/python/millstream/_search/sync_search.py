@@ -12,8 +12,8 @@ from millstream._errors import ClientClosedError
 from millstream._fetch.arrow import import_arrow
 from millstream._search.arrow import as_batch, hits_schema
 from millstream._search.base import SearchBase
-from millstream._search.request import Time, counts_request, hits_request
-from millstream._search.results import SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream._search.request import Time, add_statistics, counts_request, hits_request
+from millstream._search.results import SearchCounts, SearchHit, SearchPage, SearchProgress
 from millstream._search.stream import SearchStream, new_stream
 
 
@@ -150,6 +150,10 @@ def search_counts(
     query: str = "",
     *,
     by: str | Iterable[str] = (),
+    stats: str | Iterable[str] = (),
+    top: int | None = None,
+    top_by: str = "count",
+    allow_cut: bool = False,
     every: timedelta | int | None = None,
     origin: datetime | int | None = None,
     since: Time | None = None,
@@ -157,14 +161,20 @@ def search_counts(
     on_progress: Callable[[SearchProgress], object] | None = None,
     allow_partial: bool = False,
     **settings: Unpack[ClientOptions],
-) -> list[SearchCount]:
-    """Count the records that match a query. The brokers count, so no records are transferred.
+) -> SearchCounts:
+    """Count the records that match a query, and compute statistics. No records are transferred.
 
-    The groups are sorted by time bucket, and then by descending count. Empty groups are omitted.
+    The groups are sorted by time bucket, and then by ``top_by``. Empty groups are omitted.
     The other arguments and the errors are those of ``search``.
 
     Args:
         by: Up to four fields to group by, named as in a query.
+        stats: Statistics for each group, such as ``"p95(duration_ms),avg(bytes)"``. The functions
+            are sum, avg, min, max, distinct, median, and any percentile.
+        top: Return only this many values of ``by``, ranked over the whole time range.
+        top_by: ``"count"``, or the statistic that ranks the groups, largest first.
+        allow_cut: If there are too many groups, return the top values and log a warning, instead
+            of raising RequestTooLargeError. ``top`` implies this. See ``SearchCounts.cut``.
         every: The length of a time bucket, as a timedelta or in milliseconds.
         origin: A time at which a bucket begins. The default is the Unix epoch.
         on_progress: Called with the progress of each response. If the broker fails, the count and
@@ -173,6 +183,7 @@ def search_counts(
     request = counts_request(
         topics, query, by=by, every=every, origin=origin, since=since, until=until
     )
+    add_statistics(request.count, stats, top=top, top_by=top_by, allow_cut=allow_cut)
     stream = new_stream(request, allow_partial, settings)
     with Search(stream) as counting:
         for page in counting.pages():

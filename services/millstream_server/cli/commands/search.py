@@ -81,6 +81,27 @@ def search(
             "--every", metavar="DURATION", help="Count the hits in time buckets, such as `5m`."
         ),
     ] = "",
+    stats: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--stats",
+            metavar="LIST",
+            help="Compute statistics such as `'p95(duration_ms),avg(bytes)'`. The functions are "
+            "`sum`, `avg`, `min`, `max`, `distinct`, `median` and any percentile.",
+        ),
+    ] = None,
+    top: Annotated[
+        int | None,
+        typer.Option(
+            "--top", metavar="N", help="Print only the top N values of `--count-by`.", min=1
+        ),
+    ] = None,
+    top_by: Annotated[
+        str,
+        typer.Option(
+            "--top-by", metavar="STAT", help="Rank the values by this statistic, largest first."
+        ),
+    ] = "count",
     follow: Annotated[
         bool, typer.Option("-f", "--follow", help="Points to `millstream tail`.", hidden=True)
     ] = False,
@@ -109,6 +130,7 @@ def search(
         millstream search @logs --since 1h 'service=shop level>=error'
         millstream search @logs request_id=7f3a --context 5
         millstream search @logs level=error --count-by service --every 1h
+        millstream search @logs --count-by path --stats 'p95(duration_ms)'
     """
     from millstream_server.cli.logs.hints import hints_after
     from millstream_server.cli.logs.session import open_session
@@ -124,14 +146,17 @@ def search(
         raise UsageError(f"--since {since} must be earlier than --until {until}")
     if sum(map(bool, (last, first, everything))) > 1:
         raise UsageError("use only one of -n, --first and --all")
-    counts = count or count_by or every
+    if (top or top_by != "count") and not count_by:
+        raise UsageError("--top and --top-by need --count-by; for the newest hits, use -n")
+    counts = count or count_by or every or stats
     if counts and (last or first or newest_first or context):
         raise UsageError("counts cannot be combined with -n, --first, --newest-first or --context")
     if form == "parquet" and (counts or context):
         raise UsageError("--format parquet cannot be combined with counts or --context")
-    has_default_limit = screen.is_terminal and not (last or first or everything)
+    has_default_limit = screen.is_terminal and not (last or first or everything or top)
     with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
         if counts:
+            from millstream._search.request import statistic_names
             from millstream_server.cli.logs.counting import Grouping, print_counts
 
             grouping = Grouping(
@@ -140,6 +165,9 @@ def search(
                 fields=[name.strip() for names in count_by or () for name in names.split(",")],
                 interval_ms=_interval_ms(every) if every else None,
                 rows_max=_GROUPS_SHOWN if has_default_limit else None,
+                stats=statistic_names(stats or (), top_by),
+                top=top,
+                top_by=top_by,
             )
             print_counts(session, grouping, form, start_ms)
         else:

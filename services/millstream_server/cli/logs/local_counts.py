@@ -4,7 +4,7 @@ On the other side of a change to or from daylight saving time, the brokers' buck
 early or late. Each such period that has hits is counted again, with an origin that suits it.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
@@ -42,6 +42,25 @@ def local_counts(
                     periods.append(again)
                     continue
             yield from ((times_ms.start, group) for times_ms, group in stretch)
+
+
+def in_whole_buckets(
+    steps: Iterable[tuple[int, SearchCount]],
+    count: Callable[[int, int], Sequence[SearchCount]],
+    buckets: Buckets,
+    until_ms: int | None,
+) -> Iterator[tuple[int, SearchCount]]:
+    """Count each bucket again that ``local_counts`` has divided, such as a day of 25 hours, because
+    statistics cannot be added up. ``count`` returns the groups between two times."""
+    ordered = sorted(steps, key=lambda step: step[0])
+    for number, members in groupby(ordered, lambda step: buckets.number_of(step[0])):
+        parts = list(members)
+        if (start_ms := parts[0][0]) == parts[-1][0]:
+            yield from parts
+        else:
+            end_ms = buckets.start_of(number + 1)
+            groups = count(start_ms, end_ms if until_ms is None else min(end_ms, until_ms))
+            yield from ((start_ms, group) for group in groups)
 
 
 def _times_ms(group: SearchCount, period: Period, buckets: Buckets) -> range:

@@ -9,7 +9,7 @@ from typing import Any
 import millstream
 from millstream import (
     QuerySyntaxError,
-    SearchCount,
+    SearchCounts,
     SearchFailure,
     SearchHit,
     SearchPage,
@@ -57,7 +57,7 @@ class Session:
         """Like ``pages``, but yield only the hits."""
         return (page.hits for page in self.pages(**options) if page.hits)
 
-    def counts(self, **options: Any) -> list[SearchCount]:
+    def counts(self, **options: Any) -> SearchCounts:
         """Return the result of ``millstream.search_counts`` with these options."""
         return millstream.search_counts(
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()

@@ -1,7 +1,7 @@
 """Shows counts as a bar chart, or as JSON objects."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from millstream import SearchCount
@@ -50,6 +50,8 @@ class Count(NamedTuple):
     bucket: int | None
     values: tuple[str, ...]
     hits: int
+    stats: Mapping[str, float | None] = {}
+    relative_errors: Mapping[str, float] = {}
 
 
 def in_buckets(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
@@ -62,6 +64,21 @@ def in_buckets(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
         totals[_bucket_of(start_ms, buckets), values] += group.count
     counts = [Count(*group, hits) for group, hits in totals.items()]
     return sorted(counts, key=lambda count: (count.bucket or 0, -count.hits, count.values))
+
+
+def with_statistics(counted: Iterable[Step], buckets: Buckets | None) -> list[Count]:
+    """Convert groups that each cover a whole bucket. Within a bucket, they keep their order."""
+    counts = [
+        Count(
+            _bucket_of(start_ms, buckets),
+            group.values,
+            group.count,
+            group.stats,
+            group.relative_errors,
+        )
+        for start_ms, group in counted
+    ]
+    return sorted(counts, key=lambda count: count.bucket or 0)
 
 
 def lines_per_bucket(counted: Iterable[Step], buckets: Buckets | None) -> Counter[int]:
@@ -88,7 +105,10 @@ def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -
         out.update(time=moment and moment.isoformat(), timestampMs=start_ms)
     if fields:
         out["by"] = {name: value or None for name, value in zip(fields, count.values, strict=True)}
-    return {**out, "count": count.hits}
+    out |= {"count": count.hits, **count.stats}
+    if count.relative_errors:
+        out["relativeErrors"] = count.relative_errors
+    return out
 
 
 def chart_by_value(
@@ -96,7 +116,7 @@ def chart_by_value(
 ) -> Iterator[list[Fragment]]:
     """Yield a row with a bar for each count. ``total`` includes the counts that are not shown."""
     titles = [visible(name) for name in fields]
-    labels = [[_label(value) for value in count.values] for count in counts]
+    labels = [[value_label(value) for value in count.values] for count in counts]
     widths = [max(map(width_of, column)) for column in zip(titles, *labels, strict=True)]
     widths[0] = max(widths[0], len("total"))
     count_width = max(len("count"), len(f"{total:,}"))
@@ -110,7 +130,7 @@ def chart_by_value(
         style = _style_of(count.values)
         share = f"{count.hits / total:.0%}" if count.hits * 100 >= total else "<1%"
         yield [
-            Fragment(_GAP.join(map(_cell, texts, widths)), PLAIN if any(count.values) else DIM),
+            Fragment(_GAP.join(map(fitted, texts, widths)), PLAIN if any(count.values) else DIM),
             Fragment(f"{_GAP}{count.hits:>{count_width},}"),
             Fragment(f"{_GAP}{share:>4}{_GAP}", DIM),
             *_bar([(count.hits, style)], counts[0].hits, bar_width),
@@ -143,12 +163,14 @@ def chart_over_time(
     total = _Series("count", CYAN, lines)
     overlaps = sum(count.hits for count in counts) > lines.total()
     rows = list(_rows(numbers, sorted(total.hits)))
-    labels = _time_labels([row for row in rows if isinstance(row, int)], buckets)
+    labels = time_labels([row for row in rows if isinstance(row, int)], buckets)
     first = local(buckets.start_of(numbers.start))
     title = f"time ({zone_name(first)})" if first else "time"
     label_width = max(map(len, [title, *labels.values()]))
     free_width = width - label_width - total.width - 2 * len(_GAP)
-    series = _series(counts, free_width - max(_BAR_WIDTH_MIN, min(free_width // 3, _BAR_WIDTH_MAX)))
+    series = _series(
+        counts, lines, free_width - max(_BAR_WIDTH_MIN, min(free_width // 3, _BAR_WIDTH_MAX))
+    )
     bar_width = min(_BAR_WIDTH_MAX, free_width - sum(column.width + len(_GAP) for column in series))
     highest = max(total.hits.values())
     yield [
@@ -194,7 +216,7 @@ def _rows(numbers: range, filled: Sequence[int]) -> Iterator[int | range]:
         start = stop + 1
 
 
-def _time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
+def time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
     """Return a label for each bucket. It has the date and the time zone only where they change."""
     labels = {}
     date, zone = "", None
@@ -217,7 +239,7 @@ def _time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
     return labels
 
 
-def _series(counts: Sequence[Count], free_width: int) -> list[_Series]:
+def _series(counts: Sequence[Count], lines: Counter[int], free_width: int) -> list[_Series]:
     """Return a column for as many values as fit into ``free_width``, and one for the rest."""
     by_values: dict[tuple[str, ...], Counter[int]] = {}
     for count in counts:
@@ -229,9 +251,12 @@ def _series(counts: Sequence[Count], free_width: int) -> list[_Series]:
     for values in ranked[:_SERIES_MAX]:
         taken = {column.style for column in named}
         style = next(style for style in (_style_of(values), *NAME_COLORS) if style not in taken)
-        title = clipped("/".join(map(_label, values)), title_width)
+        title = clipped("/".join(map(value_label, values)), title_width)
         named.append(_Series(title, style, by_values[values]))
-    other = _Series("(other)", DIM, Counter())
+    omitted = lines.copy() if by_values else Counter()
+    for hits in by_values.values():
+        omitted.subtract(hits)
+    other = _Series("(other)", DIM, +omitted)
     for values in ranked[_SERIES_MAX:]:
         other.hits.update(by_values[values])
     while True:
@@ -241,7 +266,7 @@ def _series(counts: Sequence[Count], free_width: int) -> list[_Series]:
         other.hits.update(named.pop().hits)
 
 
-def _cell(label: str, width: int) -> str:
+def fitted(label: str, width: int) -> str:
     """Fit a label into a column. Long values such as tracebacks often differ only at the end."""
     if width_of(label) > width:
         end = clipped(label[::-1], width // 2 + 1)[-2::-1]
@@ -249,7 +274,8 @@ def _cell(label: str, width: int) -> str:
     return padded(label, width)
 
 
-def _label(value: str) -> str:
+def value_label(value: str) -> str:
+    """Return the value of a field as a chart shows it."""
     return visible(value) or _MISSING
 
 
