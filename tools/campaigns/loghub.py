@@ -2,20 +2,23 @@
 
 LOGHUB names a checkout. Every line must be stored, and random words must find the records that
 ``grep -i`` finds. Each line's level and time are compared with the sample's structured CSV file.
+The patterns of its column ``Content`` are compared with the events that loghub's authors labelled.
 """
 
 import csv
 import os
 import random
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
+from collections import defaultdict
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from millstream import SearchHit, search
+from millstream import Producer, SearchHit, search, search_patterns
 from tests.cluster.embedded_node import EmbeddedNode
 from tools.figures import integer, print_result, progress, selection
 
@@ -50,6 +53,27 @@ SAMPLES = {
     "Thunderbird": Columns("Timestamp", None, has_level=False, is_supported=False),
     "Windows": Columns("Date Time", "%Y-%m-%d %H:%M:%S"),
     "Zookeeper": Columns("Date Time", "%Y-%m-%d %H:%M:%S,%f"),
+}
+GROUPING_MIN = 0.75
+#: Drain's grouping accuracy with settings for each sample, from the README of logparser/Drain in
+#: github.com/logpai/logparser.
+DRAIN = {
+    "Android": 0.911,
+    "Apache": 1.0,
+    "BGL": 0.9625,
+    "Hadoop": 0.9475,
+    "HDFS": 0.9975,
+    "HealthApp": 0.78,
+    "HPC": 0.887,
+    "Linux": 0.69,
+    "Mac": 0.7865,
+    "OpenSSH": 0.7875,
+    "OpenStack": 0.7325,
+    "Proxifier": 0.5265,
+    "Spark": 0.92,
+    "Thunderbird": 0.955,
+    "Windows": 0.997,
+    "Zookeeper": 0.9665,
 }
 _USUAL_NAMES = {
     "V": "TRACE",
@@ -131,6 +155,35 @@ def judge(name: str, path: Path, address: str, rng: random.Random) -> dict[str, 
     }
 
 
+def judge_patterns(name: str, path: Path, address: str) -> dict[str, Any]:
+    """Return the grouping accuracy: the share of the lines whose pattern has exactly the lines of
+    their event. The patterns' queries must find each line once."""
+    topic, events = f"{name}.content", defaultdict(set)
+    with (
+        open(f"{path}_structured.csv", encoding="utf-8", newline="") as file,
+        Producer(bootstrap_servers=address) as producer,
+    ):
+        rows = list(csv.DictReader(file))
+        for offset, row in enumerate(rows):
+            producer.send(topic, row["Content"])
+            events[row["EventId"]].add(offset)
+    patterns = search_patterns(topic, limit=len(rows), bootstrap_servers=address)
+    groups = [
+        {
+            hit.offset
+            for hit in search(topic, pattern.query, interpret=False, bootstrap_servers=address)
+        }
+        for pattern in patterns
+    ]
+    sizes = list(map(len, groups))
+    return {
+        "grouping": sum(len(group) for group in groups if group in events.values()) / len(rows),
+        "drain": DRAIN[name],
+        "exact_queries": sizes == [pattern.count for pattern in patterns]
+        and sum(sizes) == len(set().union(*groups)) == len(rows),
+    }
+
+
 def main() -> int:
     checkout, seed = Path(os.environ.get("LOGHUB", "")), integer("SEED", 1)
     paths = {name: checkout / name / f"{name}_2k.log" for name in selection("ONLY", SAMPLES)}
@@ -148,10 +201,18 @@ def main() -> int:
                 options = ["-b", node.address, "--timezone", "UTC", "--state-dir", f"{folder}/ship"]
                 subprocess.run([*ship, *options], check=True, stdout=sys.stderr)
                 results[name] = judge(name, path, node.address, random.Random(seed))
+                results[name] |= judge_patterns(name, path, node.address)
+                results[name]["passed"] &= results[name]["exact_queries"]
                 progress(f"{name}: {results[name]}")
         finally:
             node.stop()
-    print_result({"seed": seed, "samples": results})
+    means = {
+        figure: round(statistics.mean(result[figure] for result in results.values()), 4)
+        for figure in ("grouping", "drain")
+    }
+    print_result({"seed": seed, "samples": results, **means})
+    if results.keys() == SAMPLES.keys() and means["grouping"] < GROUPING_MIN:
+        return 1
     return 0 if all(result["passed"] for result in results.values()) else 1
 
 

@@ -2,6 +2,7 @@
 
 from bisect import bisect_left
 from collections import defaultdict
+from collections.abc import Sequence
 from itertools import pairwise
 
 from millstream.v1.search_patterns_pb2 import PatternExample
@@ -11,6 +12,7 @@ from millstream_server.logs.patterns.masking import one_line
 from millstream_server.logs.patterns.signatures import Signature, example_of
 from millstream_server.logs.queries.patterns.bulk import BulkSignatures
 from millstream_server.logs.queries.patterns.tally import interval_for
+from millstream_server.logs.queries.scanning.source import Candidate
 from millstream_server.storage.batches.kafka_records import Fields
 
 _BLOCK_LINES = 1024
@@ -23,19 +25,16 @@ _SERVICE_LENGTH_MAX = 100
 # Later scans of this worker probably meet the same messages.
 _BULK = BulkSignatures()
 
-# The timestamp, the offset and the content of a record.
-_Hit = tuple[int, int, Fields]
-
 
 class SignatureCounts:
-    """A ``Collector`` for ``SearchSpanRequest.signatures``."""
+    """A ``BulkCollector`` for ``SearchSpanRequest.signatures``."""
 
     def __init__(self, request: pb.SearchSpanRequest) -> None:
         self._request = request
-        self._block: list[_Hit] = []
+        self._block: list[Candidate] = []
         self._block_bytes = 0
         self._times_ms: dict[Signature, list[int]] = defaultdict(list)
-        self._latest: dict[Signature, _Hit] = {}
+        self._latest: dict[Signature, Candidate] = {}
         self.needs_lines = False
         self.is_full = False
 
@@ -43,8 +42,12 @@ class SignatureCounts:
         self, sort_ms: int, time_ms: int, offset: int, epoch: int, fields: Fields, line: Line | None
     ) -> None:
         """Take a record that matches."""
-        self._block.append((sort_ms, offset, fields))
-        self._block_bytes += len(fields[3] or b"")
+        self.add_all([(sort_ms, time_ms, offset, epoch, fields)])
+
+    def add_all(self, hits: Sequence[Candidate]) -> None:
+        """Take several records that match."""
+        self._block += hits
+        self._block_bytes += sum([len(hit[4][3] or b"") for hit in hits])
         if len(self._block) >= _BLOCK_LINES or self._block_bytes >= _BLOCK_BYTES:
             self._count_block()
 
@@ -74,16 +77,16 @@ class SignatureCounts:
     def _count_block(self) -> None:
         hits, latest = sorted(self._block), self._latest
         self._block, self._block_bytes = [], 0
-        times_ms, _, records = zip(*hits, strict=True)
+        times_ms, *_, records = zip(*hits, strict=True)
         for signature, rows in _BULK.groups(records):
             self._times_ms[signature] += map(times_ms.__getitem__, rows)
             if (hit := hits[rows[-1]]) > latest.get(signature, ()):
                 latest[signature] = hit
-        example_bytes = sum([len(fields[3] or b"") for _, _, fields in latest.values()])
+        example_bytes = sum([len(hit[4][3] or b"") for hit in latest.values()])
         self.is_full = len(latest) >= _SIGNATURES_MAX or example_bytes >= _EXAMPLE_BYTES_MAX
 
     def _example(self, signature: Signature) -> PatternExample:
-        request, (_, offset, fields) = self._request, self._latest[signature]
+        request, (_, _, offset, _, fields) = self._request, self._latest[signature]
         line = Line(request.topic, *fields[2:])
         return PatternExample(
             topic=request.topic,

@@ -145,7 +145,7 @@ class PatternListing:
             yield
 
     def _chosen(self) -> list[_Pattern]:
-        """Sort the patterns and apply the limit, of which half is reserved for the latest errors."""
+        """Sort the patterns and apply the limit, of which half is kept for the latest errors."""
         limit = self._request.limit or _LIMIT_DEFAULT
         patterns = sorted(self._patterns, key=_order)
         errors = [index for index, pattern in enumerate(patterns) if pattern.is_error]

@@ -1,7 +1,7 @@
 """Merges the signatures of all scans within a limit on memory. No I/O.
 
 A full table first *folds* each large cluster into one entry for its template, which then takes
-every signature that it matches. That loses no line. Only if it does not suffice are entries dropped.
+every signature that it matches. That loses no line. If it does not suffice, entries are dropped.
 """
 
 import sys

@@ -1,0 +1,116 @@
+"""``millstream patterns``: groups log lines by their template."""
+
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.logs.arguments import (
+    Query,
+    Topics,
+    format_of,
+    query_of,
+    time_of,
+    topics_of,
+)
+from millstream_server.cli.logs.rendering.local_time import describe_time
+from millstream_server.cli.logs.rendering.notes import no_hits
+from millstream_server.cli.logs.screen import Screen
+
+_FORMATS = ("text", "wide", "jsonl")
+_LIMIT_ON_TERMINAL = 50
+_LIMIT_MAX = 10_000
+
+
+def patterns(
+    invocation: Invocation,
+    topics: Topics,
+    query: Query = None,
+    since: Annotated[
+        str, typer.Option("--since", metavar="TIME", help="Search from this time on.")
+    ] = "",
+    until: Annotated[
+        str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
+    ] = "",
+    new_since: Annotated[
+        str,
+        typer.Option(
+            "--new-since",
+            metavar="TIME",
+            help="Print only the patterns that first appeared or rose sharply from this time on.",
+        ),
+    ] = "",
+    limit: Annotated[
+        int | None,
+        typer.Option(
+            "-n",
+            "--limit",
+            metavar="N",
+            help="Print at most N patterns: the most frequent ones and the latest errors. The "
+            f"default on a terminal is {_LIMIT_ON_TERMINAL}.",
+            min=1,
+            max=_LIMIT_MAX,
+        ),
+    ] = None,
+    format_: Annotated[
+        str,
+        typer.Option(
+            "--format",
+            metavar="FORMAT",
+            help="`text` (the default on a terminal), `wide` (text with longer examples) or "
+            "`jsonl` (the default in a pipe).",
+        ),
+    ] = "",
+) -> None:
+    """Group log lines by their template.
+
+    Messages are grouped by their level and a template such as `Order <*> failed`, and exceptions by
+    their type and innermost frame. Each pattern has a query, with which `millstream search` finds
+    exactly its lines. Queries, times and exit codes are those of that command. For example:
+
+        millstream patterns @logs --since 1d 'level>=warning'
+        millstream patterns @logs --since 1d --new-since 30m
+    """
+    from millstream import search_patterns
+    from millstream_server.cli.logs.hints import hints_after
+    from millstream_server.cli.logs.rendering.json_lines import json_lines
+    from millstream_server.cli.logs.rendering.patterns import pattern_object, pattern_rows
+    from millstream_server.cli.logs.session import open_session
+
+    screen, start_ms = Screen(invocation.output), now_ms()
+    form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
+    since_ms, until_ms = time_of("--since", since, start_ms), time_of("--until", until, start_ms)
+    if since_ms is not None and until_ms is not None and since_ms >= until_ms:
+        raise UsageError(f"--since {since} must be earlier than --until {until}")
+    new_ms = time_of("--new-since", new_since, start_ms)
+    if new_ms is not None and since_ms is not None and since_ms >= new_ms:
+        raise UsageError(
+            f"--since {since} must be earlier than --new-since {new_since}, because the lines "
+            "between them show what is usual"
+        )
+    if new_ms is not None and until_ms is not None and new_ms >= until_ms:
+        raise UsageError(f"--new-since {new_since} must be earlier than --until {until}")
+    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+        found = session.summary(
+            search_patterns,
+            since=since_ms,
+            until=until_ms,
+            new_since=new_ms,
+            limit=limit or (_LIMIT_ON_TERMINAL if screen.is_terminal else _LIMIT_MAX),
+        )
+        session.hits = found.total_lines
+        if form == "jsonl":
+            screen.write(json_lines(pattern_object(pattern, found) for pattern in found))
+        elif found:
+            screen.write_rows(pattern_rows(found, screen.width, start_ms, is_wide=form == "wide"))
+    if not found and screen.is_terminal:
+        if session.hits and new_ms is not None:
+            screen.note(f"No pattern has appeared or risen sharply since {describe_time(new_ms)}.")
+        else:
+            screen.note(no_hits(session.topics, session.progress))
+    for hint in hints_after(session, query or ()):
+        screen.hint(hint)
+    if session.is_incomplete or not found:
+        raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
