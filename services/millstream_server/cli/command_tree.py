@@ -47,6 +47,7 @@ COMMANDS: Sequence[Command | Group] = (
     Command("up", "up:up", Access.LOCAL),
     Command("search", "search:search", Access.READ, error_exit_code=EXIT_ERROR),
     Command("tail", "tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
+    Command("patterns", "patterns:patterns", Access.READ, error_exit_code=EXIT_ERROR),
     Command("ship", "ship:ship", Access.WRITE, keeps_separator=True),
     Command("produce", "produce:produce", Access.WRITE, ("pub",)),
     Command("consume", "consume:consume", Access.WRITE, ("sub",)),

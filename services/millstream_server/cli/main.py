@@ -87,7 +87,11 @@ def _report_usage(error: Exception, given: Sequence[str]) -> int:
         return EXIT_USAGE
     path = PROGRAM if context is None else context.command_path
     message = " ".join(describe().split()).rstrip(".?")
-    if type(error).__name__ == "NoSuchOption" and path.split()[-1] in ("search", "tail"):
+    if type(error).__name__ == "NoSuchOption" and path.split()[-1] in (
+        "search",
+        "tail",
+        "patterns",
+    ):
         from millstream_server.cli.logs.arguments import exclusion_advice
 
         message = exclusion_advice(getattr(error, "option_name", ""), given) or message

@@ -11,6 +11,7 @@ from tools.benchmarks.report import Report
 from tools.benchmarks.search.lines import Facts, Lines, count_in
 from tools.benchmarks.search.loading import copied_to, send
 from tools.benchmarks.search.nodes import folder_bytes, new_topic, running_node, wait_for_sealing
+from tools.benchmarks.search.patterns import measure_patterns
 from tools.benchmarks.search.questions import TRACE_ID, Answer, Question, ask, questions_about
 from tools.benchmarks.search.timing import cpu_seconds_with_workers, printed_lines, seconds_of
 from tools.benchmarks.search.victoria_logs import running_victoria_logs
@@ -38,6 +39,7 @@ def measure_store(megabytes: int, repeat: int, victoria_logs: str | None, report
                 server.load(plain)
             stores[_VICTORIA_LOGS] = server.ask
         _search(stores, plain, lines.facts, _TURNS_PER_RUN * repeat, report)
+        measure_patterns(node.address, topic, lines, repeat, _MILLSTREAM, report)
 
 
 @contextmanager

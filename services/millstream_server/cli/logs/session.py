@@ -1,10 +1,10 @@
 """Runs the search of one command, and reports its progress and its failures."""
 
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import fields
-from typing import Any
+from typing import Any, TypeVar
 
 import millstream
 from millstream import (
@@ -20,6 +20,8 @@ from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_OK, Finis
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.logs.rendering.notes import syntax_error
 from millstream_server.cli.logs.screen import Screen
+
+T = TypeVar("T")
 
 
 class Session:
@@ -59,7 +61,11 @@ class Session:
 
     def counts(self, **options: Any) -> SearchCounts:
         """Return the result of ``millstream.search_counts`` with these options."""
-        return millstream.search_counts(
+        return self.summary(millstream.search_counts, **options)
+
+    def summary(self, summarize: Callable[..., T], **options: Any) -> T:
+        """Return the result of a function such as ``millstream.search_patterns``."""
+        return summarize(
             self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
         )
 
