@@ -136,7 +136,7 @@ def patterns_request(
         query=search.query,
         since=search.since,
         until=search.until,
-        new_since=_time("new_since", new_since),
+        new_since=time_text("new_since", new_since),
         include_unchanged=bool(include_unchanged),
         limit=min(_integer("limit", limit, 1, "a number of patterns"), (1 << 32) - 1),
     )
@@ -151,12 +151,12 @@ def _request(
     return pb.SearchRequest(
         topics=names,
         query=_text("query", query),
-        since=_time("since", since),
-        until=_time("until", until),
+        since=time_text("since", since),
+        until=time_text("until", until),
     )
 
 
-def _time(name: str, time: Time | None) -> str:
+def time_text(name: str, time: Time | None) -> str:
     """Return a time as text. The broker's clock resolves an age."""
     if time is None:
         return ""
