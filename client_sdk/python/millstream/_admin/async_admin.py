@@ -14,6 +14,7 @@ from millstream._admin import replicas as _replicas
 from millstream._admin import security as _security
 from millstream._admin import topics as _topics
 from millstream._admin import transactions as _transactions
+from millstream._admin.alerts.calls import AlertCalls
 from millstream._admin.monitoring_types import (
     BrokerUsage,
     ClusterHealth,
@@ -57,8 +58,8 @@ from millstream._client.options import AdminOptions
 from millstream._client.retry import Random
 
 
-class AsyncAdmin:
-    """Manages the topics, groups, nodes and security of a cluster.
+class AsyncAdmin(AlertCalls):
+    """Manages the topics, groups, nodes, alerts and security of a cluster.
 
     Use it as ``async with AsyncAdmin(bootstrap_servers="…") as admin``, or call ``start`` and
     ``close``. The constructor raises InvalidConfigError.

@@ -12,7 +12,7 @@ from millstream._client.retry import Random
 
 
 class Admin:
-    """Manages the topics, groups, nodes and security of a cluster. It is thread-safe.
+    """Manages the topics, groups, nodes, alerts and security of a cluster. It is thread-safe.
 
     The constructor connects to the cluster. It raises InvalidConfigError, and UnavailableError or
     TimedOutError if no broker responds. Use the client in a ``with`` statement, or call ``close``.
@@ -120,3 +120,19 @@ class Admin:
     check_access = blocking(AsyncAdmin.check_access)
     alter_quotas = blocking(AsyncAdmin.alter_quotas)
     list_quotas = blocking(AsyncAdmin.list_quotas)
+
+    create_alert = blocking(AsyncAdmin.create_alert)
+    apply_alerts = blocking(AsyncAdmin.apply_alerts)
+    list_alerts = blocking(AsyncAdmin.list_alerts)
+    describe_alert = blocking(AsyncAdmin.describe_alert)
+    test_alert = blocking(AsyncAdmin.test_alert)
+    mute_alert = blocking(AsyncAdmin.mute_alert)
+    unmute_alert = blocking(AsyncAdmin.unmute_alert)
+    delete_alert = blocking(AsyncAdmin.delete_alert)
+    list_alert_history = blocking(AsyncAdmin.list_alert_history)
+    list_alert_destinations = blocking(AsyncAdmin.list_alert_destinations)
+    test_alert_destination = blocking(AsyncAdmin.test_alert_destination)
+    delete_alert_destination = blocking(AsyncAdmin.delete_alert_destination)
+    save_search = blocking(AsyncAdmin.save_search)
+    list_saved_searches = blocking(AsyncAdmin.list_saved_searches)
+    delete_saved_search = blocking(AsyncAdmin.delete_saved_search)

@@ -1,12 +1,14 @@
-"""``millstream cluster apply``: creates and updates the topics, users and ACLs of a file."""
+"""``millstream cluster apply``: creates and updates the topics, users, ACLs and alerts of a file."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
+from millstream_server.cli.alerts.reports import note_changes
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.security import acl_output
 from millstream_server.cli.security.resources import USER_PREFIX
@@ -28,7 +30,7 @@ def apply(
     invocation: Invocation,
     path: Annotated[str, typer.Argument(metavar="FILE", help="A YAML or JSON file.")],
 ) -> None:
-    """Create and update the topics, users and ACLs that a file declares.
+    """Create and update the topics, users, ACLs and alerts of a file.
 
     You can run the command repeatedly. It removes no topic, setting, user or ACL that the file
     omits. It waits for up to `--timeout` for a cluster that is still starting. In a terminal, it
@@ -50,6 +52,9 @@ def apply(
     A topic can also have a `replicationFactor`. An ACL can also have `groups`, `transactionalIds`,
     `host`, `cluster` (true or false) and `permission` (allow or deny). A `passwordFile` is relative
     to the file.
+
+    The key `alerts` holds the content of a file for `millstream alert apply`. There, `prune: true`
+    deletes the rules that the file now omits, and `adopt: true` makes you the owner of its rules.
     """
     from millstream_server.cli.commands.apply_file import parse_declaration
     from millstream_server.cli.commands.apply_topics import apply_topics, plan_topics
@@ -61,11 +66,24 @@ def apply(
     for user in declaration.users:
         check_password_name(user.name)
         passwords[user.name] = obtain_password(str(file.parent / user.password_file), False)
+    alerts = declaration.alerts
+    rules, destinations = alerts.resolved(file.parent)
+    has_alerts = bool(rules or destinations or alerts.prune)
     deadline_s = time.monotonic() + invocation.timeout_s
     with invocation.admin() as admin:
         changes = _when_ready(
             invocation, deadline_s, lambda: plan_topics(admin, declaration.topics)
         )
+        apply_alerts = partial(
+            admin.apply_alerts,
+            rules,
+            destinations,
+            source=alerts.source_at(file),
+            prune=alerts.prune,
+            take_ownership=alerts.adopt,
+        )
+        if has_alerts:
+            _when_ready(invocation, deadline_s, lambda: apply_alerts(validate_only=True))
         apply_topics(invocation, admin, changes)
         # A new user must not be able to log in before its deny ACLs exist.
         if acls or passwords:
@@ -78,6 +96,8 @@ def apply(
             name = principal.removeprefix(USER_PREFIX)
             if principal.startswith(USER_PREFIX) and name not in passwords:
                 warn_if_unknown(invocation.output, admin, name)
+        if has_alerts:
+            note_changes(invocation, apply_alerts(validate_only=invocation.dry_run))
 
 
 def _when_ready(invocation: Invocation, deadline_s: float, step: Callable[[], T]) -> T:

@@ -4,13 +4,13 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Annotated, Literal
 
-import msgspec
-import yaml
-from msgspec import Meta, Struct
+from msgspec import Meta
 
 from millstream import Acl, TopicInfo
 from millstream_metadata.security.acls import normalized_host
+from millstream_server.cli.alerts.rule_file import RuleFile
 from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.yaml_file import Entry, parse_yaml
 from millstream_server.cli.security.resources import (
     check_applies,
     parse_operations,
@@ -21,11 +21,7 @@ from millstream_server.cli.security.resources import (
 _Count = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
-class _Entry(Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    pass
-
-
-class DeclaredTopic(_Entry, frozen=True):
+class DeclaredTopic(Entry, frozen=True):
     """A topic. An omitted count is 0: the default for a new topic, and any for an existing one."""
 
     name: str
@@ -58,14 +54,14 @@ class DeclaredTopic(_Entry, frozen=True):
             )
 
 
-class DeclaredUser(_Entry, frozen=True):
+class DeclaredUser(Entry, frozen=True):
     """A user with a password."""
 
     name: str
     password_file: str
 
 
-class DeclaredAcls(_Entry, frozen=True):
+class DeclaredAcls(Entry, frozen=True):
     """The arguments of one ``millstream acl allow`` or ``millstream acl deny``."""
 
     user: str
@@ -95,40 +91,27 @@ class DeclaredAcls(_Entry, frozen=True):
                 yield Acl(principal, operation, *resource, permission=permission, host=host)
 
 
-class Declaration(_Entry, frozen=True):
-    """The topics, users and ACLs that a cluster must have."""
+class DeclaredAlerts(RuleFile, frozen=True):
+    """The content of a rule file, and how it is applied."""
+
+    prune: bool = False
+    adopt: bool = False
+
+
+class Declaration(Entry, frozen=True):
+    """The topics, users, ACLs and alerts that a cluster must have."""
 
     topics: tuple[DeclaredTopic, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
     acls: tuple[DeclaredAcls, ...] = ()
+    alerts: DeclaredAlerts = DeclaredAlerts()
 
 
 def parse_declaration(content: bytes, source: str) -> Declaration:
     """Parse YAML or JSON. Raises UsageError."""
-    try:
-        declaration = msgspec.yaml.decode(content, type=Declaration)
-    except msgspec.DecodeError as error:
-        raise UsageError(f"{source}: {error}") from None
-    # This is the loader of msgspec. Only the C version accepts JSON that is indented with tabs.
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    _check_unique_keys(yaml.compose(content, loader), source)
+    declaration = parse_yaml(content, source, Declaration)
     for kind, entries in (("topic", declaration.topics), ("user", declaration.users)):
         for name, count in Counter(entry.name for entry in entries).items():
             if count > 1:
                 raise UsageError(f"{source} declares the {kind} {name} {count} times")
     return declaration
-
-
-def _check_unique_keys(node: yaml.Node | None, source: str) -> None:
-    """Raise UsageError for a duplicate key, of which PyYAML would keep only the last value."""
-    if isinstance(node, yaml.SequenceNode):
-        for item in node.value:
-            _check_unique_keys(item, source)
-    elif isinstance(node, yaml.MappingNode):
-        seen = set()
-        for key, value in node.value:
-            if key.value in seen:
-                line = key.start_mark.line + 1
-                raise UsageError(f"{source}, line {line}: duplicate key `{key.value}`")
-            seen.add(key.value)
-            _check_unique_keys(value, source)

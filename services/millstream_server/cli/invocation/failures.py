@@ -28,6 +28,7 @@ _ADVICE = {
     "creates one",
     "UNKNOWN_PARTITION": "`millstream topic describe` shows the partitions",
     "TOPIC_ALREADY_EXISTS": "use it, choose another name, or pass --if-not-exists",
+    "RESOURCE_ALREADY_EXISTS": "choose another name, or pass --replace",
     "UNKNOWN_GROUP": "`millstream group list` shows the groups",
     "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
     "UNKNOWN_TRANSACTIONAL_ID": "`millstream transaction list --all` shows the transactional IDs",

@@ -1,4 +1,4 @@
-"""Shell completion for the names of topics, groups, transactional IDs, users and tokens."""
+"""Shell completion for the names of topics, groups, transactional IDs, users, tokens and alerts."""
 
 import os
 from collections.abc import Callable
@@ -41,6 +41,18 @@ def complete_user(ctx: typer.Context, incomplete: str) -> list[str]:
 def complete_token(ctx: typer.Context, incomplete: str) -> list[str]:
     """Return the token IDs that start with ``incomplete``."""
     return _names(ctx, incomplete, lambda admin: [token.token_id for token in admin.list_tokens()])
+
+
+def complete_alert(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the names of alert rules that start with ``incomplete``."""
+    return _names(ctx, incomplete, lambda admin: [alert.name for alert in admin.list_alerts()])
+
+
+def complete_destination(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Return the names of alert destinations that start with ``incomplete``."""
+    return _names(
+        ctx, incomplete, lambda admin: [item.name for item in admin.list_alert_destinations()]
+    )
 
 
 def _names(ctx: typer.Context, incomplete: str, ask: Callable[[Any], list[str]]) -> list[str]:

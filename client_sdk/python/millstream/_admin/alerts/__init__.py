@@ -1,0 +1,1 @@
+"""Admin operations on alert rules, their destinations and saved searches."""

@@ -1,0 +1,155 @@
+"""Converts between the types of alerts and their messages."""
+
+from collections.abc import Callable
+from dataclasses import fields
+from typing import Any, TypeVar
+
+from millstream._admin.alerts.types import (
+    AlertBacktest,
+    AlertChange,
+    AlertDestination,
+    AlertEvent,
+    AlertFiring,
+    AlertInfo,
+    AlertRule,
+    AlertSample,
+)
+from millstream._errors import InvalidRequestError
+from millstream.v1 import alert_service_pb2 as pb
+
+_Message = TypeVar("_Message")
+
+
+def build(kind: Callable[..., _Message], /, **values: Any) -> _Message:
+    """Create a message. Raises InvalidRequestError without the value, which may be a URL."""
+    for name, value in values.items():
+        try:
+            kind(**{name: value})
+        except (TypeError, ValueError, OverflowError):
+            raise InvalidRequestError(f"{name} cannot be this {type(value).__name__}") from None
+    return kind(**values)
+
+
+def rule_message(rule: AlertRule) -> pb.AlertRule:
+    """Raises InvalidRequestError for the mistakes that the message cannot express."""
+    kind = _number(pb.AlertKind, rule.kind)
+    if (rule.above is None) == (kind == pb.ALERT_KIND_THRESHOLD):
+        raise InvalidRequestError(
+            f"rule {rule.name}: the kind threshold needs `above`, and other kinds cannot have it"
+        )
+    if 0 in (rule.window_ms, rule.baseline_ms):
+        raise InvalidRequestError(f"rule {rule.name}: a window or a baseline cannot be zero")
+    values = {field.name: getattr(rule, field.name) for field in fields(rule)}
+    return build(pb.AlertRule, **{**values, "kind": kind})
+
+
+def destination_message(destination: AlertDestination) -> pb.AlertDestination:
+    """Raises InvalidRequestError."""
+    kind = _number(pb.AlertDestinationKind, destination.kind)
+    return build(pb.AlertDestination, name=destination.name, kind=kind, url=destination.url)
+
+
+def destination_of(message: pb.AlertDestination) -> AlertDestination:
+    """Convert a listed destination."""
+    return AlertDestination(message.name, _name(pb.AlertDestinationKind, message.kind))
+
+
+def changes_of(response: pb.ApplyAlertsResponse) -> list[AlertChange]:
+    """Return the outcomes for the destinations, and then for the rules."""
+    return [
+        AlertChange(kind, change.name, _name(pb.AlertAction, change.action), tuple(change.warnings))
+        for kind, changes in (("destination", response.destinations), ("rule", response.rules))
+        for change in changes
+    ]
+
+
+def info_of(alert: pb.Alert) -> AlertInfo:
+    """Convert a stored rule and its state."""
+    status = alert.status
+    return AlertInfo(
+        name=alert.rule.name,
+        state=_name(pb.AlertState, status.state),
+        value=status.value if status.HasField("value") else None,
+        since_ms=status.since_ms or None,
+        evaluated_ms=status.evaluated_ms or None,
+        error=status.error,
+        delivery_error=status.delivery_error,
+        warnings=tuple(status.warnings),
+        firing=tuple(map(_firing_of, status.firing)),
+        firing_total=status.firing_total,
+        muted_until_ms=alert.muted_until_ms or None,
+        mute_reason=alert.mute_reason,
+        rule=_rule_of(alert.rule),
+        owner=alert.owner,
+        source=alert.source,
+        created_ms=alert.created_ms,
+        updated_ms=alert.updated_ms,
+    )
+
+
+def backtest_of(response: pb.TestAlertRuleResponse) -> AlertBacktest:
+    """Convert the result of a test."""
+    return AlertBacktest(
+        tuple(map(_firing_of, response.firings)),
+        response.firings_total,
+        response.since_ms,
+        response.until_ms,
+        response.step_ms,
+        response.peak_value if response.HasField("peak_value") else None,
+        tuple(response.warnings),
+    )
+
+
+def event_of(event: pb.AlertEvent) -> AlertEvent:
+    """Convert an entry of the history."""
+    return AlertEvent(
+        event.id,
+        event.rule,
+        _name(pb.AlertEventKind, event.kind),
+        event.time_ms,
+        dict(sorted(event.group.items())),
+        event.value if event.HasField("value") else None,
+        event.message,
+        event.muted,
+        tuple(event.topics),
+        event.query,
+        tuple(AlertSample(line.topic, line.partition, line.offset) for line in event.samples),
+    )
+
+
+def _rule_of(rule: pb.AlertRule) -> AlertRule:
+    return AlertRule(
+        rule.name,
+        rule.topics,
+        rule.query,
+        kind=_name(pb.AlertKind, rule.kind),
+        above=rule.above if rule.kind == pb.ALERT_KIND_THRESHOLD else None,
+        window_ms=rule.window_ms,
+        statistic=rule.statistic,
+        group_by=rule.group_by,
+        baseline_ms=rule.baseline_ms or None,
+        destinations=rule.destinations,
+        labels=dict(sorted(rule.labels.items())),
+        description=rule.description,
+    )
+
+
+def _firing_of(firing: pb.AlertFiring) -> AlertFiring:
+    group = dict(sorted(firing.group.items()))
+    return AlertFiring(group, firing.value, firing.since_ms, firing.until_ms or None, firing.query)
+
+
+def _names(enum: Any) -> dict[int, str]:
+    prefix = enum.Name(0).removesuffix("UNSPECIFIED")
+    return {number: name.removeprefix(prefix).lower() for name, number in enum.items() if number}
+
+
+def _name(enum: Any, number: int) -> str:
+    return _names(enum).get(number, "unknown")
+
+
+def _number(enum: Any, kind: str) -> int:
+    for number, name in _names(enum).items():
+        if name == kind:
+            return number
+    raise InvalidRequestError(f"the kind must be one of {', '.join(_names(enum).values())}")

@@ -1,0 +1,166 @@
+"""The immutable types of the admin methods for alerts. Times are milliseconds since 1970 UTC."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class AlertRule:
+    """The definition of an alert. ``topics`` and ``query`` are those of a search.
+
+    ``kind`` says when the rule fires:
+
+    - "threshold": the number of lines in the window, or a ``statistic`` such as
+      "p95(duration_ms)", is greater than ``above``.
+    - "silence": the window has no line.
+    - "new_pattern": a line has a pattern that did not occur before.
+
+    With ``group_by``, each combination of the fields' values fires separately. A group or a pattern
+    is known if it had a line within ``baseline_ms``, by default a day. ``destinations`` has names.
+    """
+
+    name: str
+    topics: Sequence[str]
+    query: str = ""
+    _: KW_ONLY
+    kind: str = "threshold"
+    above: float | None = None
+    window_ms: int = 300_000
+    statistic: str = ""
+    group_by: Sequence[str] = ()
+    baseline_ms: int | None = None
+    destinations: Sequence[str] = ()
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    description: str = ""
+
+    def __post_init__(self) -> None:
+        for name in ("topics", "group_by", "destinations"):
+            _make_tuple(self, name)
+
+
+@dataclass(frozen=True, slots=True)
+class AlertDestination:
+    """A receiver of notifications. ``kind`` is "webhook", "slack" or "alertmanager".
+
+    The cluster never returns ``url``. In a change, an empty URL keeps the stored one.
+    """
+
+    name: str
+    kind: str
+    url: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class AlertFiring:
+    """A period in which a rule fires for one group. ``query`` finds the group's lines."""
+
+    group: Mapping[str, str]
+    value: float
+    since_ms: int
+    until_ms: int | None
+    query: str
+
+
+@dataclass(frozen=True, slots=True)
+class AlertInfo:
+    """A stored rule with its state, which is "ok", "firing", "failing" or "unknown".
+
+    ``error`` explains the last two. ``firing`` may list fewer groups than ``firing_total``.
+    """
+
+    name: str
+    state: str
+    value: float | None
+    since_ms: int | None
+    evaluated_ms: int | None
+    error: str
+    delivery_error: str
+    warnings: tuple[str, ...]
+    firing: tuple[AlertFiring, ...]
+    firing_total: int
+    muted_until_ms: int | None
+    mute_reason: str
+    rule: AlertRule
+    owner: str
+    source: str
+    created_ms: int
+    updated_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class AlertChange:
+    """The outcome for one item, whose ``kind`` is "rule" or "destination".
+
+    ``action`` is "created", "updated", "unchanged" or "deleted".
+    """
+
+    kind: str
+    name: str
+    action: str
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class AlertBacktest:
+    """When a rule would have fired. ``firings`` may list fewer periods than ``firings_total``."""
+
+    firings: tuple[AlertFiring, ...]
+    firings_total: int
+    since_ms: int
+    until_ms: int
+    step_ms: int
+    peak_value: float | None
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class AlertSample:
+    """The position of a line that matched a rule."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+@dataclass(frozen=True, slots=True)
+class AlertEvent:
+    """An entry of the history. ``kind`` is "firing", "resolved", "failing" or "recovered"."""
+
+    id: str
+    rule: str
+    kind: str
+    time_ms: int
+    group: Mapping[str, str]
+    value: float | None
+    message: str
+    muted: bool
+    topics: tuple[str, ...]
+    query: str
+    samples: tuple[AlertSample, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class SavedSearch:
+    """A search with a name. ``view`` holds parameters of the console's URL, such as "tab=chart".
+
+    The cluster sets ``owner`` and ``updated_ms``.
+    """
+
+    name: str
+    topics: Sequence[str]
+    query: str = ""
+    _: KW_ONLY
+    since: str = ""
+    until: str = ""
+    view: str = ""
+    owner: str = field(default="", compare=False)
+    updated_ms: int = field(default=0, compare=False)
+
+    def __post_init__(self) -> None:
+        _make_tuple(self, "topics")
+
+
+def _make_tuple(item: object, name: str) -> None:
+    """A single string stands for one entry, and not for its characters."""
+    entries = getattr(item, name)
+    object.__setattr__(item, name, (entries,) if isinstance(entries, str) else tuple(entries))

@@ -1,0 +1,151 @@
+"""The options that define a rule or a destination."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.names import complete_alert
+from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
+
+if TYPE_CHECKING:
+    from millstream import AlertDestination
+
+NO_CONDITION = "say when the rule fires, with exactly one of --above N, --silence and --new-pattern"
+
+Name = Annotated[
+    str, typer.Argument(metavar="NAME", help="The name of the rule.", autocompletion=complete_alert)
+]
+Above = Annotated[
+    float | None,
+    typer.Option(
+        "--above", metavar="N", help="Fire if the number of lines, or the statistic, exceeds N."
+    ),
+]
+Silence = Annotated[bool, typer.Option("--silence", help="Fire if no line matches.")]
+NewPattern = Annotated[
+    bool,
+    typer.Option(
+        "--new-pattern",
+        help="Fire if a line has a new pattern. The default query is then `level>=error`.",
+    ),
+]
+Within = Annotated[
+    str | None,
+    typer.Option(
+        "--within", metavar="DURATION", help="The length of the window. The default is `5m`."
+    ),
+]
+Statistic = Annotated[
+    str | None,
+    typer.Option(
+        "--stats",
+        metavar="STATISTIC",
+        help="Compare a statistic, such as `'p95(duration_ms)'`, instead of the count.",
+    ),
+]
+By = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--by",
+        "--count-by",
+        metavar="FIELDS",
+        help="Fire separately for each value of up to four fields, separated by commas.",
+    ),
+]
+Baseline = Annotated[
+    str | None,
+    typer.Option(
+        "--baseline",
+        metavar="DURATION",
+        help="How long a pattern, or a group of `--silence`, stays known. The default is `1d`.",
+    ),
+]
+Webhook = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--webhook", metavar="URL", help="Notify a JSON webhook. `@FILE` reads a URL from a file."
+    ),
+]
+Slack = Annotated[
+    list[str] | None,
+    typer.Option("--slack", metavar="URL", help="Notify a Slack-compatible incoming webhook."),
+]
+Alertmanager = Annotated[
+    list[str] | None,
+    typer.Option("--alertmanager", metavar="URL", help="Notify a Prometheus Alertmanager."),
+]
+
+
+def kinds_of(above: float | None, silence: bool, new_pattern: bool) -> list[str]:
+    """Return the kinds of rule that the options ask for."""
+    chosen = {"threshold": above is not None, "silence": silence, "new_pattern": new_pattern}
+    return [kind for kind, is_chosen in chosen.items() if is_chosen]
+
+
+def condition_of(
+    above: Above,
+    silence: Silence,
+    new_pattern: NewPattern,
+    within: Within,
+    statistic: Statistic,
+    by: By,
+    baseline: Baseline,
+) -> dict[str, Any]:
+    """Return the fields of ``AlertRule`` that the options set. Raises UsageError."""
+    kinds = kinds_of(above, silence, new_pattern)
+    if len(kinds) > 1:
+        raise UsageError(NO_CONDITION)
+    condition: dict[str, Any] = {"kind": kinds[0], "above": above} if kinds else {}
+    if within is not None:
+        condition["window_ms"] = duration_ms("--within", within)
+    if baseline is not None:
+        condition["baseline_ms"] = duration_ms("--baseline", baseline)
+    if statistic is not None:
+        condition["statistic"] = statistic
+    if by:
+        condition["group_by"] = split(by)
+    return condition
+
+
+def destinations_of(
+    name: str, webhook: Webhook, slack: Slack, alertmanager: Alertmanager
+) -> list["AlertDestination"]:
+    """Return a destination with this name for each URL. Raises UsageError."""
+    from millstream import AlertDestination
+
+    destinations = []
+    for kind, urls in (("webhook", webhook), ("slack", slack), ("alertmanager", alertmanager)):
+        for given in urls or ():
+            url = read_url(Path(given[1:])) if given.startswith("@") else given.strip()
+            if not url:
+                raise UsageError(f"the URL of --{kind} is empty")
+            destinations.append(AlertDestination(name, kind, url))
+    return destinations
+
+
+def read_url(path: Path) -> str:
+    """Return the URL in a file. Raises OSError or UsageError."""
+    if any(part.lower() in ("http:", "https:") for part in path.parts):
+        raise UsageError("a URL was given in place of the file that holds it")
+    return path.read_text("utf-8-sig", "replace").strip()
+
+
+def duration_ms(option: str, text: str) -> int:
+    """Parse a positive duration. Raises UsageError."""
+    try:
+        reject_months(text)
+        parsed_ms = parse_duration_ms(text)
+    except (ValueError, OverflowError) as error:
+        raise UsageError(f"{option}: {error}") from None
+    if not 0 < parsed_ms < 2**63:
+        raise UsageError(f"{option} is {'too long' if parsed_ms else 'zero'}")
+    return parsed_ms
+
+
+def split(lists: Sequence[str]) -> list[str]:
+    """Return the entries of one or several texts, in which commas separate them."""
+    texts = [lists] if isinstance(lists, str) else lists
+    return [entry.strip() for text in texts for entry in text.split(",") if entry.strip()]

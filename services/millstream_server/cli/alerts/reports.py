@@ -1,0 +1,175 @@
+"""Prints rules, their states, tests and history."""
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from millstream_server.cli.admin.documents import document
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.output import Column, Output, Table
+from millstream_server.cli.logs.rendering.local_time import describe_time
+from millstream_server.runtime.text.control_characters import visible
+from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_duration
+
+if TYPE_CHECKING:
+    from millstream import AlertBacktest, AlertChange, AlertEvent, AlertFiring, AlertInfo, AlertRule
+
+_VALUE = Column("value", "value", right=True)
+_RULE_COLUMNS = (
+    Column("name", "name"),
+    Column("state", "state"),
+    _VALUE,
+    Column("condition", "condition"),
+    Column("notifies", "notifies"),
+    *(Column(key, key, wide=True) for key in ("since", "topics", "query", "owner")),
+)
+_EVENT_COLUMNS = (
+    *(Column(key, key) for key in ("time", "rule", "event", "group")),
+    _VALUE,
+    Column("message", "message"),
+    *(Column(key, key, wide=True) for key in ("samples", "id")),
+)
+
+
+def note_changes(invocation: Invocation, changes: Sequence["AlertChange"]) -> None:
+    """Print the outcome and the warnings for each rule and destination on stderr."""
+    for change in changes:
+        item = f"{change.kind} {change.name}"
+        if invocation.dry_run and change.action != "unchanged":
+            invocation.output.note(f"would {change.action.removesuffix('d')} {item}")
+        else:
+            invocation.output.note(f"{item} {change.action}")
+        for warning in change.warnings:
+            invocation.output.warn(f"warning: {item}: {warning}")
+
+
+def show_changes(invocation: Invocation, changes: Sequence["AlertChange"]) -> None:
+    """Print the changes as the result of a command."""
+    note_changes(invocation, changes)
+    invocation.output.show(document(changes))
+
+
+def show_alerts(output: Output, alerts: Sequence["AlertInfo"]) -> None:
+    """Print a row for each rule, and then each distinct problem once."""
+    empty = "No alert rules. `millstream alert create` creates one."
+    output.show(document(alerts), Table(_RULE_COLUMNS, list(map(_facts, alerts)), empty=empty))
+    affected: dict[str, list[str]] = {}
+    for alert in alerts if output.prints_tables else ():
+        for problem in filter(None, (alert.error, alert.delivery_error, *alert.warnings)):
+            affected.setdefault(problem, []).append(alert.name)
+    for problem, names in affected.items():
+        output.warn(visible(f"{', '.join(names)}: {problem}"))
+
+
+def show_alert(output: Output, alert: "AlertInfo") -> None:
+    """Print all facts of a rule, and its firing groups."""
+    if not output.prints_tables:
+        output.show(document(alert))
+        return
+    for name, text in (*_facts(alert).items(), *(("warning", text) for text in alert.warnings)):
+        if text:
+            output.line(f"{name.capitalize() + ':':13} {visible(' '.join(text.splitlines()))}")
+    if any(firing.group for firing in alert.firing):
+        output.line("")
+        output.show(None, _firings(alert.firing, alert.firing_total, [_VALUE]))
+
+
+def show_backtest(output: Output, result: "AlertBacktest") -> None:
+    """Print the periods in which a rule would have fired."""
+    if output.prints_tables:
+        total = result.firings_total
+        outcome = f"have fired {counted(total, 'time')}" if total else "not have fired"
+        period = f"{describe_time(result.since_ms)} and {describe_time(result.until_ms)}"
+        output.line(f"The rule would {outcome} between {period}.")
+        if result.peak_value is not None:
+            output.line(f"The highest value was {_number(result.peak_value)}.")
+    columns = [Column("for", "for"), Column("peak", "value", right=True)]
+    tables = [_firings(result.firings, result.firings_total, columns)] if result.firings else []
+    output.show(document(result), *tables)
+    for warning in result.warnings:
+        output.warn(visible(f"warning: {warning}"))
+
+
+def show_events(output: Output, events: Sequence["AlertEvent"]) -> None:
+    """Print a row for each event."""
+    rows = [
+        {
+            "time": describe_time(event.time_ms),
+            "rule": event.rule,
+            "event": event.kind + (" (muted)" if event.muted else ""),
+            "group": _pairs(event.group),
+            "value": _number(event.value),
+            "message": event.message,
+            "samples": [f"{line.topic}-{line.partition}@{line.offset}" for line in event.samples],
+            "id": event.id,
+        }
+        for event in events
+    ]
+    output.show(document(events), Table(_EVENT_COLUMNS, rows, empty="No events."))
+
+
+def _facts(alert: "AlertInfo") -> dict[str, str]:
+    rule = alert.rule
+    return {
+        "name": alert.name,
+        "description": rule.description,
+        "topics": ",".join(rule.topics),
+        "query": rule.query,
+        "condition": _condition(rule),
+        "baseline": format_duration(rule.baseline_ms) if rule.baseline_ms else "",
+        "notifies": ",".join(rule.destinations) or "nobody",
+        "labels": _pairs(rule.labels),
+        "owner": alert.owner,
+        "source": alert.source,
+        "state": alert.state + (" (muted)" if alert.muted_until_ms else ""),
+        "since": _time(alert.since_ms),
+        "value": _number(alert.value),
+        "evaluated": _time(alert.evaluated_ms),
+        "muted until": _time(alert.muted_until_ms),
+        "mute reason": alert.mute_reason,
+        "problem": alert.error,
+        "delivery": alert.delivery_error,
+    }
+
+
+def _condition(rule: "AlertRule") -> str:
+    subject = "no line" if rule.kind == "silence" else rule.kind.replace("_", " ")
+    if rule.above is not None:
+        subject = f"{rule.statistic or 'count'} > {rule.above:.15g}"
+    groups = f" by {','.join(rule.group_by)}" if rule.group_by else ""
+    return f"{subject} in {format_duration(rule.window_ms)}{groups}"
+
+
+def _firings(firings: Sequence["AlertFiring"], total: int, columns: Sequence[Column]) -> Table:
+    rows: list[dict[str, Any]] = [
+        {
+            "fired": describe_time(firing.since_ms),
+            "for": format_duration(firing.until_ms - firing.since_ms)
+            if firing.until_ms
+            else "ongoing",
+            "value": _number(firing.value),
+            "group": _pairs(firing.group),
+            "query": firing.query,
+        }
+        for firing in firings
+    ]
+    group = Column("group", "group", wide=not any(firing.group for firing in firings))
+    return Table(
+        [Column("fired", "fired"), *columns, group, Column("query", "query", wide=True)],
+        rows,
+        footer=[f"and {total - len(rows):,} more"] if total > len(rows) else [],
+    )
+
+
+def _pairs(values: Mapping[str, str]) -> str:
+    return " ".join(f"{name}={value}" for name, value in values.items())
+
+
+def _time(time_ms: int | None) -> str:
+    return describe_time(time_ms) if time_ms else ""
+
+
+def _number(value: float | None) -> str:
+    if value is None:
+        return ""
+    return f"{value:.0f}" if "e+" in f"{value:g}" else f"{value:g}"
