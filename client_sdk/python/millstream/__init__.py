@@ -18,6 +18,17 @@ from millstream import _errors
 from millstream._errors import *  # noqa: F403 - exactly the errors of its __all__
 
 if TYPE_CHECKING:
+    from millstream._admin.alerts.types import (
+        AlertBacktest,
+        AlertChange,
+        AlertDestination,
+        AlertEvent,
+        AlertFiring,
+        AlertInfo,
+        AlertRule,
+        AlertSample,
+        SavedSearch,
+    )
     from millstream._admin.async_admin import AsyncAdmin
     from millstream._admin.monitoring_types import (
         BrokerUsage,
@@ -115,6 +126,17 @@ __version__ = "0.4.0.dev0"
 
 # The module of each name. A test compares this with `__all__` and the imports above.
 _MODULES = {
+    "_admin.alerts.types": (
+        "AlertBacktest",
+        "AlertChange",
+        "AlertDestination",
+        "AlertEvent",
+        "AlertFiring",
+        "AlertInfo",
+        "AlertRule",
+        "AlertSample",
+        "SavedSearch",
+    ),
     "_admin.types": (
         "BrokerInfo",
         "ClusterDescription",
@@ -217,6 +239,14 @@ __all__ = [
     "AclFilter",
     "Admin",
     "AdminConfig",
+    "AlertBacktest",
+    "AlertChange",
+    "AlertDestination",
+    "AlertEvent",
+    "AlertFiring",
+    "AlertInfo",
+    "AlertRule",
+    "AlertSample",
     "AsyncAdmin",
     "AsyncConsumer",
     "AsyncProducer",
@@ -278,6 +308,7 @@ __all__ = [
     "RecordMetadata",
     "ReplicaUsage",
     "RetentionPreview",
+    "SavedSearch",
     "Search",
     "SearchCount",
     "SearchCounts",
