@@ -1,0 +1,84 @@
+"""Standing queries and their results."""
+
+from collections.abc import Mapping
+from typing import Literal, NamedTuple
+
+from msgspec import Struct
+
+#: The number of lines that each group remembers as samples.
+SAMPLES_MAX = 3
+
+#: Identifies a group. It is the same for all spellings of a value, and on every broker.
+Key = tuple[str, ...]
+GapKind = Literal[
+    "loading",
+    "behind",
+    "unavailable",
+    "transaction",
+    "lost",
+    "cut",
+    "denied",
+    "no_topic",
+    "invalid",
+]
+
+
+class StandingQuery(Struct, frozen=True, kw_only=True):
+    """A count or a statistic over a sliding window."""
+
+    topics: tuple[str, ...]
+    query: str = ""
+    #: The fields by which lines are grouped.
+    fields: tuple[str, ...] = ()
+    #: For example ``p95(duration_ms)``. Empty for the number of lines.
+    statistic: str = ""
+    #: Groups by pattern too. The last two labels are a signature, and the key ends with its id.
+    by_signature: bool = False
+    window_ms: int
+    #: Windows end at multiples of this interval.
+    step_ms: int
+    #: The length of a second, coarse window, which shows the groups that existed earlier.
+    lookback_ms: int = 0
+
+
+class LineRef(NamedTuple):
+    """The timestamp and the place of a line."""
+
+    time_ms: int
+    topic: str
+    topic_id: bytes
+    partition: int
+    offset: int
+
+
+class Group(Struct, frozen=True, gc=False):
+    """The lines of a window that have the same labels."""
+
+    labels: tuple[str, ...]
+    count: int
+    #: The count or the statistic. None if no line has a value for the statistic.
+    value: float | None
+    first_ms: int
+    last_ms: int
+
+
+class Gap(NamedTuple):
+    """A reason why a window may lack lines."""
+
+    kind: GapKind
+    message: str
+
+
+class Window(Struct, frozen=True):
+    """The groups that have lines from ``start_ms`` to just before ``end_ms``."""
+
+    start_ms: int
+    end_ms: int
+    groups: Mapping[Key, Group]
+    #: At most one gap of each kind.
+    gaps: tuple[Gap, ...] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """True if the window has every line that was stored before its end."""
+        return not self.gaps

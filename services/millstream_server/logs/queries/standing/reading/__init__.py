@@ -1,0 +1,1 @@
+"""Tracks the offsets that standing queries have yet to read, and has the leaders scan them."""

@@ -1,0 +1,170 @@
+"""Decides which queries share the scan of a chunk, and applies its result. No I/O."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from millstream.v1 import errors_pb2
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.logs.queries.standing.reading.coverage import Chunk
+from millstream_server.logs.queries.standing.reading.partitions import NEVER_MS, Partition
+from millstream_server.logs.queries.standing.reading.reader import Reader
+
+# A query that is this far behind in a partition takes no further chunks. Its next chunk is larger.
+_NEW_CHUNKS_MAX = 32
+_QUERIES_PER_SCAN = 256
+_SLOW_MS = 60_000
+# The broker adds this many tallies in about two milliseconds.
+_TALLIES_PER_STEP = 200
+
+
+class Scan:
+    """A chunk, and the queries that wait for it."""
+
+    def __init__(
+        self, chunk: Chunk, readers: Sequence[Reader], *, is_slow: bool, is_rest: bool
+    ) -> None:
+        self.chunk = chunk
+        self.readers = readers
+        #: The only query has been too slow to share a scan.
+        self.is_slow = is_slow
+        #: An earlier scan has left the chunk over.
+        self.is_rest = is_rest
+        # For each query, a request that has only its own probes.
+        self._probes: list[pb.SearchSpanRequest] = []
+        for reader in readers:
+            reader.coverage.expect(chunk)
+
+    def request(self, *, is_urgent: bool) -> pb.SearchSpanRequest | None:
+        """Return the request, or None if no query needs the chunk any longer."""
+        chunk, place = self.chunk, self.chunk.partition.place
+        for reader in self.readers:
+            if not _needs(reader, chunk):
+                reader.coverage.finish(chunk)
+        self.readers = [reader for reader in self.readers if _needs(reader, chunk)]
+        if not self.readers:
+            return None
+        self._probes = [pb.SearchSpanRequest(topic=place.topic) for _ in self.readers]
+        for reader, probes in zip(self.readers, self._probes, strict=True):
+            reader.diagnosis.ask(probes)
+        asking = [own for own in self._probes if own.probes]
+        return pb.SearchSpanRequest(
+            topic_id=place.topic_id,
+            topic=place.topic,
+            partition=place.number,
+            start_offset=chunk.offsets.start,
+            end_offset=chunk.offsets.stop,
+            since_ms=max(chunk.times_ms.start, min(reader.since_ms for reader in self.readers)),
+            until_ms=chunk.times_ms.stop,
+            newest_first=True,
+            probes=sorted({probe for own in asking for probe in own.probes}),
+            probe_hits_only=all(own.probe_hits_only for own in asking),
+            probe_without_sample=all(own.probe_without_sample for own in asking),
+            standing=[reader.request for reader in self.readers],
+            is_urgent=is_urgent,
+        )
+
+    def check(self, response: pb.SearchSpanResponse) -> None:
+        """Raise ServiceError if the leader has scanned the chunk as for an ordinary search."""
+        if response.worker_us and not response.scan_version:
+            raise ServiceError(Reason.UNSUPPORTED, "its leader must be upgraded to evaluate alerts")
+
+    def add(self, response: pb.SearchSpanResponse, now_ms: int) -> Iterator[None]:
+        """Add the results to the queries. Yields after each short step."""
+        chunk = self.chunk
+        last_ms = min(chunk.bound_ms, now_ms)
+        # Retention may delete stored records at any time, and then no search finds them either.
+        is_deleted = response.error == errors_pb2.ERROR_REASON_OFFSET_OUT_OF_RANGE
+        loss = "" if is_deleted and not chunk.is_new else response.message
+        for index, reader in enumerate(self.readers):
+            result = response.standing[index] if response.standing else None
+            if message := (result and result.loss) or loss:
+                reader.coverage.lose(chunk.after_ms, last_ms, f"{chunk.partition.name}: {message}")
+            if result is None:
+                continue
+            reader.diagnosis.take(self._probes[index], response)
+            for warning in result.warnings:
+                reader.warn(warning, last_ms)
+            for at in range(0, len(result.tallies), _TALLIES_PER_STEP):
+                reader.add(chunk.partition, result.tallies[at : at + _TALLIES_PER_STEP])
+                yield
+
+    def finish(self, response: pb.SearchSpanResponse, now_ms: int) -> list["Scan"]:
+        """Replace this scan with the scans of the records that it has left over."""
+        chunk, scans = replace(self.chunk, failure=None), []
+        stopped: defaultdict[int, list[Reader]] = defaultdict(list)
+        for reader, result in zip(self.readers, response.standing, strict=False):
+            if result.is_slow:
+                reader.slow_until_ms = now_ms + _SLOW_MS
+            if result.HasField("stop_offset"):
+                stopped[result.stop_offset].append(reader)
+        start = max((rest.end_offset for rest in response.remaining), default=chunk.offsets.start)
+        for stop, readers in stopped.items():
+            scans += _scans(replace(chunk, offsets=range(start, stop)), readers, now_ms, True)
+        for rest in reversed(response.remaining):
+            part = replace(chunk, offsets=range(rest.start_offset, rest.end_offset))
+            if rest.HasField("bound_ms"):
+                part.bound_ms = min(part.bound_ms, rest.bound_ms)
+            scans += _scans(part, self.readers, now_ms, True)
+        for reader in self.readers:
+            reader.coverage.finish(self.chunk)
+        return scans
+
+
+def next_scans(
+    partition: Partition, readers: Iterable[Reader], now_ms: int, until_ms: int
+) -> list[Scan]:
+    """Move the queries' cursors to the reported end of a partition and to the timestamp
+    ``until_ms``, and return the scans of the records that they pass."""
+    if (log := partition.log) is None:
+        return []
+    alike: defaultdict[tuple[int | None, int, int], list[Reader]] = defaultdict(list)
+    for reader in readers:
+        cursor = reader.coverage.cursors.get(partition)
+        if cursor is not None and cursor.new_chunks < _NEW_CHUNKS_MAX:
+            alike[cursor.offset, cursor.until_ms, cursor.covered_ms].append(reader)
+            cursor.offset, cursor.until_ms = log.end_offset, until_ms
+            cursor.covered_ms = partition.visible_ms
+    bound_ms = min(log.newest_ms, until_ms) if log.HasField("newest_ms") else until_ms
+    stored = range(log.start_offset, log.end_offset)
+    whole = Chunk(partition, stored, range(NEVER_MS, until_ms), bound_ms, NEVER_MS, is_new=False)
+    scans = []
+    for (offset, earlier_ms, covered_ms), members in alike.items():
+        if offset is None:
+            scans += _scans(whole, members, now_ms)
+            continue
+        new = replace(whole, offsets=range(offset, stored.stop), after_ms=covered_ms, is_new=True)
+        if offset < stored.start:  # The leader's bound does not cover the deleted records.
+            new.bound_ms = until_ms
+        # Earlier scans have skipped the records whose timestamps were too far in the future.
+        future = replace(
+            whole,
+            offsets=range(stored.start, offset),
+            times_ms=range(earlier_ms, until_ms),
+            after_ms=earlier_ms,
+        )
+        scans += _scans(new, members, now_ms) + _scans(future, members, now_ms)
+    return scans
+
+
+def _needs(reader: Reader, chunk: Chunk) -> bool:
+    return reader.is_active and chunk.bound_ms >= max(reader.since_ms, chunk.times_ms.start)
+
+
+def _scans(
+    chunk: Chunk, readers: Iterable[Reader], now_ms: int, is_rest: bool = False
+) -> list[Scan]:
+    if not (chunk.offsets and chunk.times_ms):
+        return []
+    needy = [reader for reader in readers if _needs(reader, chunk)]
+    fast = [reader for reader in needy if reader.slow_until_ms <= now_ms]
+    return [
+        Scan(replace(chunk), fast[at : at + _QUERIES_PER_SCAN], is_slow=False, is_rest=is_rest)
+        for at in range(0, len(fast), _QUERIES_PER_SCAN)
+    ] + [
+        Scan(replace(chunk), [reader], is_slow=True, is_rest=is_rest)
+        for reader in needy
+        if reader.slow_until_ms > now_ms
+    ]

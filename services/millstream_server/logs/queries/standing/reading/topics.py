@@ -1,0 +1,32 @@
+"""Selects the topics that a standing query may read. No I/O."""
+
+from collections.abc import Sequence
+
+from millstream_metadata.image import Image, TopicState
+from millstream_server.logs.queries.scope import Scope, names_topic
+from millstream_server.logs.queries.standing.model import Gap
+from millstream_server.runtime.rpc.access import TOPIC, Access
+from millstream_server.runtime.text.log_topics import LogTopics
+
+
+def select_topics(
+    entries: Sequence[str], access: Access, image: Image, log_topics: LogTopics
+) -> tuple[list[TopicState], list[Gap]]:
+    """Return the readable topics, and a gap for each entry that selects none. A gap does not reveal
+    whether a forbidden topic exists. Raises ServiceError if a pattern is invalid."""
+    topics: dict[str, TopicState] = {}
+    gaps = []
+    for entry in entries:
+        if not names_topic(entry):
+            matching = Scope([entry], log_topics, access).topics(image)
+            topics.update((topic.name, topic) for topic in matching)
+            if not matching:
+                readable = " that the owner may read" if access.enforced else ""
+                gaps.append(Gap("no_topic", f"no topic{readable} matches {entry!r}"))
+        elif not access.permits(TOPIC, entry):
+            gaps.append(Gap("denied", f"the owner may not read the topic {entry!r}"))
+        elif (topic := image.topic(entry)) is None:
+            gaps.append(Gap("no_topic", f"there is no topic {entry!r}"))
+        else:
+            topics[entry] = topic
+    return list(topics.values()), gaps
