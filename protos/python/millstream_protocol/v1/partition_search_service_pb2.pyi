@@ -11,6 +11,7 @@ from millstream.v1 import errors_pb2 as _errors_pb2
 from millstream.v1 import search_fields_pb2 as _search_fields_pb2
 from millstream.v1 import search_patterns_pb2 as _search_patterns_pb2
 from millstream.v1 import search_service_pb2 as _search_service_pb2
+from millstream_protocol.v1 import standing_scan_pb2 as _standing_scan_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -102,6 +103,26 @@ class LogRange(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class EpochStartsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.int
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.int = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
@@ -109,6 +130,7 @@ class LogRange(_message.Message):
     MESSAGE_FIELD_NUMBER: _builtins.int
     NEWEST_MS_FIELD_NUMBER: _builtins.int
     HAS_OPEN_TRANSACTION_FIELD_NUMBER: _builtins.int
+    EPOCH_STARTS_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The log start offset."""
     end_offset: _builtins.int
@@ -123,6 +145,10 @@ class LogRange(_message.Message):
     """No readable record has a later timestamp. Unset: not known."""
     has_open_transaction: _builtins.bool
     """True if an open transaction hides the records from `end_offset` to the high watermark."""
+    @_builtins.property
+    def epoch_starts(self) -> _containers.ScalarMap[_builtins.int, _builtins.int]:
+        """The first offset of each of the log's latest few leader epochs."""
+
     def __init__(
         self,
         *,
@@ -133,10 +159,11 @@ class LogRange(_message.Message):
         message: _builtins.str = ...,
         newest_ms: _builtins.int | None = ...,
         has_open_transaction: _builtins.bool = ...,
+        epoch_starts: _abc.Mapping[_builtins.int, _builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "newest_ms", b"newest_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms", "end_offset", b"end_offset", "epoch_starts", b"epoch_starts", "error", b"error", "has_open_transaction", b"has_open_transaction", "message", b"message", "newest_ms", b"newest_ms", "size_bytes", b"size_bytes", "start_offset", b"start_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__newest_ms: _TypeAlias = _typing.Literal["newest_ms"]  # noqa: Y015
     _WhichOneofArgType__newest_ms: _TypeAlias = _typing.Literal["_newest_ms", b"_newest_ms"]  # noqa: Y015
@@ -204,6 +231,8 @@ class SearchSpanRequest(_message.Message):
     SERIES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     LIST_FIELDS_FIELD_NUMBER: _builtins.int
+    STANDING_FIELD_NUMBER: _builtins.int
+    IS_URGENT_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
     """Id of the topic."""
     topic: _builtins.str
@@ -240,6 +269,8 @@ class SearchSpanRequest(_message.Message):
     """Try the probes on the hits and on their own candidates, but take no sample."""
     needs_few_hits: _builtins.bool
     """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
+    is_urgent: _builtins.bool
+    """Alerts wait for this scan, so it must not queue behind searches."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """Return only hits that sort after this position."""
@@ -263,6 +294,10 @@ class SearchSpanRequest(_message.Message):
     @_builtins.property
     def list_fields(self) -> _search_fields_pb2.ListFieldsRequest:
         """Return the fields of the hits. Only `top`, `fields` and `value_contains` apply."""
+
+    @_builtins.property
+    def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingCount]:
+        """Count the chunk for these queries instead of `query`, from its end to its start."""
 
     def __init__(
         self,
@@ -291,10 +326,12 @@ class SearchSpanRequest(_message.Message):
         series: _abc.Iterable[_builtins.str] | None = ...,
         signatures: Global___SignatureCounting | None = ...,
         list_fields: _search_fields_pb2.ListFieldsRequest | None = ...,
+        standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
+        is_urgent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "list_fields", b"list_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015
@@ -416,6 +453,7 @@ class SearchSpanResponse(_message.Message):
     USAGES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     FIELDS_FIELD_NUMBER: _builtins.int
+    STANDING_FIELD_NUMBER: _builtins.int
     searched_bytes: _builtins.int
     """As `SearchProgress.bytes_searched`."""
     error: _errors_pb2.ErrorReason.ValueType
@@ -476,6 +514,10 @@ class SearchSpanResponse(_message.Message):
     def fields(self) -> Global___ScannedFields:
         """The result for `SearchSpanRequest.list_fields`."""
 
+    @_builtins.property
+    def standing(self) -> _containers.RepeatedCompositeFieldContainer[_standing_scan_pb2.StandingResult]:
+        """A result for each of `SearchSpanRequest.standing`. Empty if no record was scanned."""
+
     def __init__(
         self,
         *,
@@ -496,10 +538,11 @@ class SearchSpanResponse(_message.Message):
         usages: _abc.Iterable[Global___ValueUsage] | None = ...,
         signatures: _abc.Iterable[Global___SignatureCount] | None = ...,
         fields: Global___ScannedFields | None = ...,
+        standing: _abc.Iterable[_standing_scan_pb2.StandingResult] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "probes", b"probes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "error", b"error", "excluded_counts", b"excluded_counts", "fields", b"fields", "has_matches", b"has_matches", "hit_times_ms", b"hit_times_ms", "hits", b"hits", "message", b"message", "overlaps", b"overlaps", "partials", b"partials", "probes", b"probes", "remaining", b"remaining", "scan_version", b"scan_version", "searched_bytes", b"searched_bytes", "signatures", b"signatures", "standing", b"standing", "usages", b"usages", "worker_us", b"worker_us"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

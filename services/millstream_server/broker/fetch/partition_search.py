@@ -19,6 +19,7 @@ from millstream_server.storage.segment.sealed_segment import SealedSegment
 # Unless the newest hits come first, a search scans its whole range anyway. Larger chunks then mean
 # less work for the broker's event loop.
 _FULL_SCAN_FACTOR = 4
+_REPORTED_EPOCHS = 4
 
 
 class _ChunkMovedError(Exception):
@@ -48,6 +49,8 @@ class PartitionSearch:
                 found.end_offset = self._reader.end_offset(replica, READ_COMMITTED)
                 latest_offset = self._reader.latest_offset(replica, READ_UNCOMMITTED)
                 found.has_open_transaction = found.end_offset < latest_offset
+                for epoch, start_offset in replica.log.epochs.entries[-_REPORTED_EPOCHS:]:
+                    found.epoch_starts[epoch] = start_offset
                 if (newest_ms := replica.log.newest_ms()) is not None:
                     found.newest_ms = newest_ms
             except ServiceError as error:

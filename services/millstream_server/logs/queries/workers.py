@@ -6,14 +6,23 @@ from millstream_server.runtime.system.worker_pool import WorkerPool
 _MODULE = "millstream_server.logs.queries.worker"
 # On a fully loaded machine, a worker still gets a tenth of a processor.
 _NICENESS = 10
+_ALERT_NICENESS = 2
+_ALERT_WORKERS_MAX = 2
 
 
-class Workers(WorkerPool):
-    """Scans chunks on at most ``count`` processes."""
+class Workers:
+    """Scans chunks on at most ``count`` processes. Alerts have further processes of their own."""
 
     def __init__(self, count: int) -> None:
-        super().__init__("search", _MODULE, count, _NICENESS)
+        self._searches = WorkerPool("search", _MODULE, count, _NICENESS)
+        self._alerts = WorkerPool("alert", _MODULE, min(count, _ALERT_WORKERS_MAX), _ALERT_NICENESS)
 
     async def run(self, task: pb.ScanTask) -> pb.ScanResult:
         """Scan a chunk. Raises ServiceError."""
-        return pb.ScanResult.FromString(await self.submit(task.SerializeToString()))
+        pool = self._alerts if task.request.is_urgent else self._searches
+        return pb.ScanResult.FromString(await pool.submit(task.SerializeToString()))
+
+    async def close(self) -> None:
+        """End the processes."""
+        await self._searches.close()
+        await self._alerts.close()

@@ -81,7 +81,7 @@ def groups_of(
     totals = np.bincount(row_groups, None if weights is None else weights.take(rows)).tolist()
     examples = rows[examples]
     times_ms = [0] * len(examples) if sort_ms is None else sort_ms[examples].tolist()
-    labels = [_labels(cells, examples) for cells in columns]
+    labels = [labels_at(cells, examples) for cells in columns]
     interval_ms, origin_ms = count.interval_ms, count.origin_ms
     groups, numbered = Groups(), []
     for total, time_ms, *values in zip(totals, times_ms, *labels, strict=True):
@@ -108,7 +108,8 @@ def _partials(
     return zip(groups, partials_of(plan, table, rows, row_groups, len(groups)), strict=True)
 
 
-def _labels(cells: Cells, rows: Integers) -> list[str]:
+def labels_at(cells: Cells, rows: Integers) -> list[str]:
+    """Return the labels of some regular rows."""
     found = cells.at(rows)
     labels: dict[object, str] = {
         cell: label_of(as_readings(cell)) for cell in set(found) if cell is not IRREGULAR

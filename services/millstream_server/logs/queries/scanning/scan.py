@@ -47,12 +47,7 @@ def scan(
     source: RecordSource, request: pb.SearchSpanRequest, is_late: Callable[[], bool]
 ) -> pb.SearchSpanResponse:
     """Scan a chunk. Raises CorruptBatchError if the source is corrupt or does not cover it."""
-    indexes = range(source.block_count)
-    if not indexes or not (
-        request.start_offset in source.offsets(indexes[:1])
-        and request.end_offset <= source.offsets(indexes).stop
-    ):
-        raise CorruptBatchError("the batches do not have the expected offsets")
+    check_covers(source, request)
     try:
         return _Scan(source, request, is_late).run()
     except QueryError as error:  # The broker that accepted the query may have another version.
@@ -61,6 +56,16 @@ def scan(
             message=f"the leader cannot parse the query: {error}",
             scan_version=SCAN_VERSION,
         )
+
+
+def check_covers(source: RecordSource, request: pb.SearchSpanRequest) -> None:
+    """Raise CorruptBatchError unless a source covers a chunk."""
+    indexes = range(source.block_count)
+    if not indexes or not (
+        request.start_offset in source.offsets(indexes[:1])
+        and request.end_offset <= source.offsets(indexes).stop
+    ):
+        raise CorruptBatchError("the batches do not have the expected offsets")
 
 
 def report_undecodable(response: pb.SearchSpanResponse, offset: int, reason: str) -> None:

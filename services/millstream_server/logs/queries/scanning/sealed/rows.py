@@ -90,6 +90,10 @@ class GroupRows:
             for at in range(0, len(rows), _DECODED_TOGETHER):
                 yield from self._decoded(rows[::direction][at : at + _DECODED_TOGETHER])
 
+    def values(self, rows: Numbers) -> list[bytes | None]:
+        """Return the values of some rows."""
+        return _items(self._contents[1], rows)
+
     @cached_property
     def _numbers(self) -> list[Numbers]:
         columns = self._segment.read([self.number], _NUMBERS, cached=self._is_cached)

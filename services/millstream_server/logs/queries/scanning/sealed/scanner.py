@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from typing import Any
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -11,6 +12,8 @@ from millstream_server.logs.queries.scanning.sealed.segment import SearchedSegme
 from millstream_server.logs.queries.scanning.sealed.source import SealedSource
 from millstream_server.logs.queries.scanning.source import UnreadableError
 from millstream_server.logs.queries.scanning.time_range import unreturned_times
+from millstream_server.logs.queries.standing.scanning.sealed_rows import sealed_steps
+from millstream_server.logs.queries.standing.scanning.shared_scan import shared_scan
 from millstream_server.runtime.system.interfaces import File, Files
 from millstream_server.sealing.parquet.reader import ReadCache, Recent, SealedFile
 from millstream_server.storage.model.errors import NewerFormatError
@@ -42,7 +45,13 @@ class SealedScanner:
             segment = SearchedSegment(file, index, self._summaries)
             offsets = range(request.start_offset, request.end_offset)
             source = SealedSource(segment, offsets, unreturned_times(request))
-            response = scan(source, request, is_late) if source.block_count else _no_rows(request)
+            if not source.block_count:
+                response = _no_rows(request)
+            elif request.standing:
+                steps = partial(sealed_steps, segment, source.numbers)
+                response = shared_scan(source, request, is_late, steps)
+            else:
+                response = scan(source, request, is_late)
         _report(file.manifest.undecodable, request, response)
         return pb.ScanResult(response=response, needs_refresh=segment.needs_refresh)
 

@@ -36,8 +36,9 @@ class SealedSource:
         self._offsets = offsets
         self._times_ms = times_ms
         numbers = list(segment.groups_in(offsets.start, offsets.stop))
-        self._numbers = self._overlapping(numbers, offsets, times_ms)
-        self._groups = [segment.groups[number] for number in self._numbers]
+        #: The row group of each block.
+        self.numbers = self._overlapping(numbers, offsets, times_ms)
+        self._groups = [segment.groups[number] for number in self.numbers]
         inner = [group.first_offset for group in self._groups[1:]]
         self._borders = [offsets.start, *inner, offsets.stop]
         self.block_count = len(self._groups)
@@ -55,7 +56,7 @@ class SealedSource:
         """Yield the row groups that the index does not rule out. Row groups that are counted
         together are yielded as the last of them."""
         numbers = self._possible(selection)[:: -1 if selection.backwards else 1]
-        index_of = self._numbers.index
+        index_of = self.numbers.index
         if selection.counting is None:
             for number in numbers:
                 yield index_of(number), partial(self._filtered, number, selection)
@@ -76,7 +77,7 @@ class SealedSource:
             if is_in_offsets(group, offsets):
                 times_ms += group.min_sort_ms, group.max_sort_ms
             elif group.first_offset < offsets.stop and offsets.start < group.next_offset:
-                rows = self._rows(self._numbers[index])
+                rows = self._rows(self.numbers[index])
                 if len(sort_ms := rows.sort_ms[within(rows.offsets, offsets)]):
                     times_ms += int(sort_ms.min()), int(sort_ms.max())
         return (max if backwards else min)(times_ms, default=None)
@@ -107,7 +108,7 @@ class SealedSource:
         ]
 
     def _possible(self, selection: Selection) -> list[int]:
-        numbers = self._overlapping(self._numbers, selection.offsets, selection.times_ms)
+        numbers = self._overlapping(self.numbers, selection.offsets, selection.times_ms)
         return self._segment.may_match(selection.query, numbers)
 
     def _rows(self, number: int, *, stops_early: bool = False) -> GroupRows:
