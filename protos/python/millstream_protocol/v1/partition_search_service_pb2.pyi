@@ -231,6 +231,7 @@ class SearchSpanRequest(_message.Message):
     SERIES_FIELD_NUMBER: _builtins.int
     SIGNATURES_FIELD_NUMBER: _builtins.int
     LIST_FIELDS_FIELD_NUMBER: _builtins.int
+    LIST_PREFIXED_FIELDS_FIELD_NUMBER: _builtins.int
     STANDING_FIELD_NUMBER: _builtins.int
     IS_URGENT_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.bytes
@@ -269,6 +270,8 @@ class SearchSpanRequest(_message.Message):
     """Try the probes on the hits and on their own candidates, but take no sample."""
     needs_few_hits: _builtins.bool
     """The search is close to its limit, and other chunks may have hits that sort earlier. The scan should return its first hits soon."""
+    list_prefixed_fields: _builtins.bool
+    """Also tally each member of `attributes`, `extra` and `message` under its prefixed name, as a duplicate."""
     is_urgent: _builtins.bool
     """Alerts wait for this scan, so it must not queue behind searches."""
     @_builtins.property
@@ -326,12 +329,13 @@ class SearchSpanRequest(_message.Message):
         series: _abc.Iterable[_builtins.str] | None = ...,
         signatures: Global___SignatureCounting | None = ...,
         list_fields: _search_fields_pb2.ListFieldsRequest | None = ...,
+        list_prefixed_fields: _builtins.bool = ...,
         standing: _abc.Iterable[_standing_scan_pb2.StandingCount] | None = ...,
         is_urgent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "count", b"count", "list_fields", b"list_fields", "signatures", b"signatures", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "after", b"after", "bytes_max", b"bytes_max", "count", b"count", "end_offset", b"end_offset", "highlight", b"highlight", "hits_max", b"hits_max", "interpret", b"interpret", "is_urgent", b"is_urgent", "list_fields", b"list_fields", "list_prefixed_fields", b"list_prefixed_fields", "needs_few_hits", b"needs_few_hits", "newest_first", b"newest_first", "partition", b"partition", "probe_hits_only", b"probe_hits_only", "probe_without_sample", b"probe_without_sample", "probes", b"probes", "query", b"query", "series", b"series", "signatures", b"signatures", "since_ms", b"since_ms", "sort_by_nanos", b"sort_by_nanos", "standing", b"standing", "start_offset", b"start_offset", "text", b"text", "topic", b"topic", "topic_id", b"topic_id", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__since_ms: _TypeAlias = _typing.Literal["since_ms"]  # noqa: Y015
     _WhichOneofArgType__since_ms: _TypeAlias = _typing.Literal["_since_ms", b"_since_ms"]  # noqa: Y015

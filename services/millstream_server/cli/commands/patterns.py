@@ -9,10 +9,13 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.logs.arguments import (
     Query,
+    Since,
     Topics,
+    Until,
     format_of,
     query_of,
     time_of,
+    time_range_of,
     topics_of,
 )
 from millstream_server.cli.logs.rendering.local_time import describe_time
@@ -28,12 +31,8 @@ def patterns(
     invocation: Invocation,
     topics: Topics,
     query: Query = None,
-    since: Annotated[
-        str, typer.Option("--since", metavar="TIME", help="Search from this time on.")
-    ] = "",
-    until: Annotated[
-        str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
-    ] = "",
+    since: Since = "",
+    until: Until = "",
     new_since: Annotated[
         str,
         typer.Option(
@@ -81,9 +80,7 @@ def patterns(
 
     screen, start_ms = Screen(invocation.output), now_ms()
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
-    since_ms, until_ms = time_of("--since", since, start_ms), time_of("--until", until, start_ms)
-    if since_ms is not None and until_ms is not None and since_ms >= until_ms:
-        raise UsageError(f"--since {since} must be earlier than --until {until}")
+    since_ms, until_ms = time_range_of(since, until, start_ms)
     new_ms = time_of("--new-since", new_since, start_ms)
     if new_ms is not None and since_ms is not None and since_ms >= new_ms:
         raise UsageError(

@@ -4,18 +4,19 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished, UsageError
+from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.logs.arguments import (
     Query,
+    Since,
     Topics,
+    Until,
     format_of,
     query_of,
-    time_of,
+    time_range_of,
     topics_of,
 )
-from millstream_server.cli.logs.rendering.notes import no_hits
 from millstream_server.cli.logs.screen import Screen
 from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
@@ -29,12 +30,8 @@ def search(
     invocation: Invocation,
     topics: Topics,
     query: Query = None,
-    since: Annotated[
-        str, typer.Option("--since", metavar="TIME", help="Search from this time on.")
-    ] = "",
-    until: Annotated[
-        str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
-    ] = "",
+    since: Since = "",
+    until: Until = "",
     last: Annotated[
         int | None,
         typer.Option("-n", "--last", metavar="N", help="Print only the newest N hits.", min=1),
@@ -132,7 +129,7 @@ def search(
         millstream search @logs level=error --count-by service --every 1h
         millstream search @logs --count-by path --stats 'p95(duration_ms)'
     """
-    from millstream_server.cli.logs.hints import hints_after
+    from millstream_server.cli.logs.hints import conclude
     from millstream_server.cli.logs.session import open_session
 
     if follow:
@@ -141,9 +138,7 @@ def search(
         )
     screen, start_ms = Screen(invocation.output), now_ms()
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
-    since_ms, until_ms = time_of("--since", since, start_ms), time_of("--until", until, start_ms)
-    if since_ms is not None and until_ms is not None and since_ms >= until_ms:
-        raise UsageError(f"--since {since} must be earlier than --until {until}")
+    since_ms, until_ms = time_range_of(since, until, start_ms)
     if sum(map(bool, (last, first, everything))) > 1:
         raise UsageError("use only one of -n, --first and --all")
     if (top or top_by != "count") and not count_by:
@@ -182,12 +177,7 @@ def search(
                 newest_first=newest_first,
             )
             print_hits(session, selection, form, context)
-    if not session.hits and screen.is_terminal:
-        screen.note(no_hits(session.topics, session.progress))
-    for hint in hints_after(session, query or ()):
-        screen.hint(hint)
-    if session.is_incomplete or not session.hits:
-        raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
+    conclude(session, query or ())
 
 
 def _interval_ms(text: str) -> int:

@@ -1,4 +1,4 @@
-"""The arguments that ``search`` and ``tail`` share."""
+"""The arguments that the commands for searching logs share."""
 
 import os
 import re
@@ -28,6 +28,10 @@ Query = Annotated[
         help="The query. Several arguments are joined with spaces. Without a query, every record "
         "matches.",
     ),
+]
+Since = Annotated[str, typer.Option("--since", metavar="TIME", help="Search from this time on.")]
+Until = Annotated[
+    str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
 ]
 
 # Other commands use these names for the same formats.
@@ -81,6 +85,14 @@ def time_of(option: str, text: str, now_ms: int) -> int | None:
         return parse_age_or_timestamp_ms(text, now_ms, local=True) if text else None
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
+
+
+def time_range_of(since: str, until: str, now_ms: int) -> tuple[int | None, int | None]:
+    """Parse ``--since`` and ``--until``. Raises UsageError."""
+    since_ms, until_ms = time_of("--since", since, now_ms), time_of("--until", until, now_ms)
+    if since_ms is not None and until_ms is not None and since_ms >= until_ms:
+        raise UsageError(f"--since {since} must be earlier than --until {until}")
+    return since_ms, until_ms
 
 
 def format_of(text: str, known: Sequence[str], *, is_terminal: bool) -> str:

@@ -5,6 +5,8 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from millstream import MillstreamError
+from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished
+from millstream_server.cli.logs.rendering.notes import no_hits
 from millstream_server.cli.logs.session import Session
 from millstream_server.runtime.text.topic_patterns import matching
 
@@ -15,6 +17,16 @@ _ONE_WORD = re.compile(r"(?:service|level|host|container|logger|method|trace_id)
 _KEYWORDS = frozenset({"AND", "OR", "NOT"})
 # A pattern must begin with a name, since one such as `*` matches every topic.
 _TOPIC = re.compile(r"\w[\w.-]*\*?", re.ASCII)
+
+
+def conclude(session: Session, arguments: Sequence[str]) -> None:
+    """Print the hints for a finished search. Raises Finished if it is incomplete or has no hits."""
+    if not session.hits and session.screen.is_terminal:
+        session.screen.note(no_hits(session.topics, session.progress))
+    for hint in hints_after(session, arguments):
+        session.screen.hint(hint)
+    if session.is_incomplete or not session.hits:
+        raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
 
 
 def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
