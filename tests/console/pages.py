@@ -1,14 +1,22 @@
 """Finds the parts of the console's pages as a user does: by role, label and text."""
 
+import json
 import re
+import shlex
+import subprocess
+import sys
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
 from playwright.sync_api import expect
 
+from tests.waiting import wait_until
+
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "services/console"
 TIMEOUT_MS = 60_000
+PHONE = {"width": 390, "height": 844}
+_COMMAND = "import sys; from millstream_server.cli.start import main; sys.exit(main())"
 
 
 def address_of(cluster):
@@ -91,6 +99,26 @@ def numbered(*numbers):
 def search(page, query):
     field(page, "Query").fill(query)
     field(page, "Query").press("Enter")
+
+
+def copied(page, name):
+    """Click a button, and return the text that it copies."""
+
+    def clipboard():
+        return page.evaluate("navigator.clipboard.readText()")
+
+    page.evaluate("navigator.clipboard.writeText('')")
+    button(page, name).click()
+    wait_until(clipboard)
+    return clipboard()
+
+
+def run_copied_command(page):
+    """Run the page's search as a command, and return its lines of JSON."""
+    program, *arguments = shlex.split(copied(page, "Copy as command"))
+    assert program == "millstream"
+    printed = subprocess.check_output([sys.executable, "-c", _COMMAND, *arguments], text=True)
+    return [json.loads(line) for line in printed.splitlines()]
 
 
 def sign_in(page, token):

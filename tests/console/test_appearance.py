@@ -6,15 +6,21 @@ import pytest
 from playwright.sync_api import expect
 
 from millstream import Admin, Producer, TopicPartition
-from tests.console.pages import button, field, sign_in
+from tests.console.pages import PHONE, button, field, sign_in
 from tests.security.secured import secured_cluster
 
 TOPIC = "logs.a-service-with-a-name-that-is-wider-than-a-phone"
 GROUP = "a-group-with-a-name-that-is-wider-than-a-phone"
-PHONE, DESKTOP = {"width": 390, "height": 844}, {"width": 1280, "height": 900}
+DESKTOP = {"width": 1280, "height": 900}
 # The path of each page, a text that appears once it has loaded, and the buttons of its dialogs.
 PAGES = {
-    "logs": ("logs", "5 hits", ["Query syntax", "Download", "Keyboard shortcuts"]),
+    "logs": (
+        "logs",
+        "5 hits",
+        ["Query syntax", "Saved searches", "Download", "Keyboard shortcuts"],
+    ),
+    "patterns": ("logs?tab=patterns", "new or rising", []),
+    "chart": ("logs?tab=chart&by=@topic,level&stat=max(trace_id)", "Peak", []),
     "line": (f"logs?open={TOPIC}:0:3", "Traceback", ["Surrounding lines", "Whole trace"]),
     "no hits": ("logs?q=unheard", "No lines match", []),
     "topics": ("topics", GROUP, ["Create a topic"]),

@@ -2,9 +2,6 @@
 
 import json
 import re
-import shlex
-import subprocess
-import sys
 import time
 
 import pytest
@@ -14,6 +11,7 @@ from millstream import Admin, NewTopic, Producer
 from millstream.testing import Cluster
 from tests.console.pages import (
     button,
+    copied,
     definition,
     field,
     heading,
@@ -21,14 +19,13 @@ from tests.console.pages import (
     messages,
     numbered,
     open_dialog,
+    run_copied_command,
     search,
     submit,
     visit,
 )
-from tests.waiting import wait_until
 
 SEARCH = "**/millstream.v1.SearchService/Search"
-COMMAND = "import sys; from millstream_server.cli.start import main; sys.exit(main())"
 BULK_LINES = 650
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 TRACEBACK = 'Traceback (most recent call last):\n  File "pay.py", line 7\nTimeoutError: no response'
@@ -95,16 +92,6 @@ def expand(page, message):
     expect(line).to_have_attribute("aria-expanded", "true")
 
 
-def copied(page, name):
-    def clipboard():
-        return page.evaluate("navigator.clipboard.readText()")
-
-    page.evaluate("navigator.clipboard.writeText('')")
-    button(page, name).click()
-    wait_until(clipboard)
-    return clipboard()
-
-
 def test_the_first_page_shows_the_lines_of_all_topics(page):
     page.goto("/")
     expect(lines(page).first).to_be_visible()
@@ -150,7 +137,7 @@ def test_topics_fields_and_values_are_completed(page):
     expect(options).to_have_text(starting("user="))
     query.press("ArrowDown")
     query.press("Enter")
-    expect(options).to_have_text(["ada", "bob"])
+    expect(options).to_have_text(["ada2", "bob2"])
     options.first.click()
     expect(query).to_have_value("user=ada")
     query.press("Enter")
@@ -314,10 +301,7 @@ def test_the_copied_command_prints_the_same_records_as_the_download(page):
     open_story(page, q='level>=error NOT "it\'s $HOME"')
     records = download(page)
     assert [one["value"]["message"] for one in records] == ["charge timed out", "checkout failed"]
-    program, *arguments = shlex.split(copied(page, "Copy as command"))
-    assert program == "millstream"
-    printed = subprocess.check_output([sys.executable, "-c", COMMAND, *arguments], text=True)
-    assert [json.loads(line) for line in printed.splitlines()] == records
+    assert run_copied_command(page) == records
 
 
 def test_a_reload_and_a_copied_link_restore_the_search_and_the_open_line(page):

@@ -8,6 +8,8 @@ import "./styles/shell.css";
 import "./styles/controls.css";
 import "./styles/content.css";
 import "./styles/logs.css";
+import "./styles/fields.css";
+import "./styles/analysis.css";
 
 createRoot(document.getElementById("root") as HTMLElement).render(
   <QueryClientProvider client={queryClient}>

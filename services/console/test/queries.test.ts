@@ -1,8 +1,9 @@
+import { create } from "@bufbuild/protobuf";
+import { FieldListSchema } from "@millstream/v1/search_fields_pb";
 import { expect, test } from "vitest";
-import { completeTopics, Vocabulary } from "../src/logs/model/completion";
+import { command } from "../src/logs/model/command";
+import { completeQuery, completeTopics } from "../src/logs/model/completion";
 import { narrowed, selects, shownValue, termFor } from "../src/logs/model/query";
-import { command } from "../src/logs/model/spec";
-import { jsonLineOf } from "./records";
 
 test.each([
   [{ name: "service", value: "shop" }, true, "service=shop"],
@@ -31,15 +32,23 @@ test("a pattern selects topics as on the broker", () => {
   ]);
 });
 
-test("field names and then their values are completed, but not inside quotes", () => {
-  const vocabulary = new Vocabulary();
-  vocabulary.learn([jsonLineOf('{"extra": {"region": "eu west"}}')]);
-  const texts = (query: string) =>
-    vocabulary.complete(query, query.length).options.map(({ text }) => text);
-  expect(texts("shop (reg")).toEqual(["region="]);
-  expect(texts("region=e")).toEqual(['"eu west"']);
-  expect(texts("level>=wa")).toEqual(["warning"]);
-  expect(texts('"the reg')).toEqual([]);
+test.each([
+  ["shop (reg|", ["shop (region="]],
+  ["reg|x=1 a", ["region=1 a"]],
+  ["region=e|", ['region="eu west"']],
+  ['(region!="eu w|x") a', ['(region!="eu west") a']],
+  ["region===|", ['region==="eu west"']],
+  ["level>=wa|", ["level>=warning"]],
+  ['"the reg|', []],
+  ["region~e|", []],
+])("the query %j is completed at the bar", (marked, expected) => {
+  const values = [{ value: "eu west" }, { value: "eu\neast" }];
+  const list = create(FieldListSchema, { fields: [{ name: "region", values }] });
+  const query = marked.replace("|", "");
+  const { start, end, options } = completeQuery(list, query, marked.indexOf("|"));
+  expect(options.map(({ text }) => query.slice(0, start) + text + query.slice(end))).toEqual(
+    expected,
+  );
 });
 
 test("topics are completed with the patterns of shared prefixes", () => {
@@ -52,10 +61,10 @@ test("topics are completed with the patterns of shared prefixes", () => {
 
 test("a command quotes its query, and holds no control character", () => {
   const spec = { topics: ["logs.*"], query: "-it's", since: "1h", until: "" };
-  expect(command(spec, false, new URL("http://node:9092/"))).toBe(
+  expect(command(["search"], spec, new URL("http://node:9092/"))).toBe(
     "millstream search -b node:9092 --since 1h -- 'logs.*' '-it'\\''s'",
   );
-  expect(command({ ...spec, query: "a\x1b'" }, true, new URL("https://node/"))).toBe(
+  expect(command(["tail"], { ...spec, query: "a\x1b'" }, new URL("https://node/"))).toBe(
     "millstream tail -b node:443 -X security.protocol=SSL 'logs.*' $'a\\x1b\\''",
   );
 });

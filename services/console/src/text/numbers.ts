@@ -1,6 +1,7 @@
 /** Formats counts, sizes, rates and durations. */
 
 const WHOLE = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const DECIMAL = new Intl.NumberFormat("en-US", { maximumFractionDigits: 2 });
 const SIGNIFICANT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
 const COMPACT = new Intl.NumberFormat("en-US", {
   notation: "compact",
@@ -18,6 +19,19 @@ export function count(value: Quantity): string {
 
 export function compact(value: number): string {
   return COMPACT.format(value);
+}
+
+/** Returns a measurement with up to two decimals, or with three significant digits if it is small. */
+export function decimal(value: number | undefined): string {
+  if (value === undefined) return UNKNOWN;
+  if (value && (Math.abs(value) >= 1e21 || Math.abs(value) < 1e-6)) return value.toExponential(2);
+  return (Math.abs(value) < 1 ? SIGNIFICANT : DECIMAL).format(value);
+}
+
+/** Only none and all are shown as 0% and 100%. */
+export function percent(share: number): string {
+  if (share > 0 && share < 0.01) return "<1%";
+  return share > 0.99 && share < 1 ? ">99%" : `${Math.round(100 * share) || 0}%`;
 }
 
 /** Returns, for example, `1 topic` or `1,200 topics`. */

@@ -3,6 +3,7 @@
 import { useEffect, useRef, useState } from "react";
 import uPlot from "uplot";
 import { useStore } from "../store";
+import { compact, UNKNOWN } from "../text/numbers";
 import { clock, DAY_MS, dateTime, day, preciseClock } from "../text/times";
 import { color, theme } from "./theme";
 
@@ -24,10 +25,21 @@ interface Props {
   barMs?: number;
   /** Called when the user drags across a period, or clicks a bar. */
   onSelect?: (fromMs: number, toMs: number) => void;
+  /** Called for a click instead of `onSelect`, with the indexes of the time and of the series. */
+  onPick?: (point: Point) => void;
+  /** The values are separate measurements: they may be fractions, and each is marked with a dot. */
+  dotted?: boolean;
+}
+
+interface Point {
+  index: number;
+  /** Undefined above a bar, and where no series has a value. */
+  series?: number;
 }
 
 const FONT = "11px Inter, system-ui, sans-serif";
 const DRAG_PIXELS_MIN = 4;
+const TIP_ROWS_MAX = 10;
 
 function tickSteps(): number[] {
   const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500];
@@ -51,7 +63,28 @@ function plotData({ timesMs, series, barMs }: Props): uPlot.AlignedData {
   return [timesMs.map((ms) => ms + barMs / 2), ...stacked.reverse()];
 }
 
-function plotSeries({ series, barMs }: Props): uPlot.Series[] {
+/** Returns the part of a bar, or the nearest line, at a position in pixels. */
+function pointAt(plot: uPlot, { series, barMs }: Props, left: number, top: number): Point {
+  const index = plot.posToIdx(left);
+  const height = plot.posToVal(top, "y");
+  let total = 0;
+  const distances = series.map(({ values }) => {
+    const value = values[index] ?? Infinity;
+    if (!barMs) return Math.abs(value - height);
+    total += values[index] ?? 0;
+    return values[index] && total >= height ? total : Infinity;
+  });
+  const nearest = Math.min(...distances);
+  return { index, series: nearest < Infinity ? distances.indexOf(nearest) : undefined };
+}
+
+function plotSeries({ series, barMs, dotted }: Props): uPlot.Series[] {
+  if (dotted) {
+    return series.map((line) => {
+      const stroke = color(line.color);
+      return { stroke, width: 1.75, spanGaps: true, points: { show: true, size: 4, fill: stroke } };
+    });
+  }
   const points = { show: false };
   if (!barMs) {
     return series.map((one) => ({
@@ -65,8 +98,8 @@ function plotSeries({ series, barMs }: Props): uPlot.Series[] {
   return series.toReversed().map((one) => ({ fill: color(one.color), width: 0, paths, points }));
 }
 
-function options(latest: { current: Props }, onHover: (index?: number) => void): uPlot.Options {
-  const { height, barMs, onSelect } = latest.current;
+function options(latest: { current: Props }, onHover: (point?: Point) => void): uPlot.Options {
+  const { height, barMs, onSelect, dotted } = latest.current;
   const axis = { stroke: color("muted"), font: FONT, ticks: { show: false } };
   return {
     width: 0,
@@ -86,7 +119,12 @@ function options(latest: { current: Props }, onHover: (index?: number) => void):
           return [first - half, last + half];
         },
       },
-      y: { range: (_, __, highest) => [0, Math.max(1, highest) * 1.08] },
+      y: {
+        range: (_, lowest, highest) => [
+          Math.min(0, lowest) * 1.08,
+          (dotted && highest > 0 ? highest : Math.max(1, highest)) * 1.08,
+        ],
+      },
     },
     axes: [
       {
@@ -98,16 +136,21 @@ function options(latest: { current: Props }, onHover: (index?: number) => void):
       },
       {
         ...axis,
-        size: barMs ? 46 : 70,
-        space: 28,
-        incrs: tickSteps(),
+        size: barMs ? 46 : dotted ? 56 : 70,
+        space: Math.min(40, height / 4.5),
+        ...(dotted ? {} : { incrs: tickSteps() }),
         grid: { stroke: color("border"), width: 1 },
-        values: (_, ticks) => ticks.map(latest.current.format),
+        values: (_, ticks) => ticks.map(barMs || dotted ? compact : latest.current.format),
       },
     ],
     series: [{}, ...plotSeries(latest.current)],
     hooks: {
-      setCursor: [(plot) => onHover(plot.cursor.idx ?? undefined)],
+      setCursor: [
+        (plot) => {
+          const { left = -1, top = -1 } = plot.cursor;
+          onHover(left < 0 ? undefined : pointAt(plot, latest.current, left, top));
+        },
+      ],
       setSelect: [
         (plot) => {
           const { left, width } = plot.select;
@@ -120,9 +163,11 @@ function options(latest: { current: Props }, onHover: (index?: number) => void):
         // uPlot suppresses the click that ends a drag.
         (plot) =>
           plot.over.addEventListener("click", (event) => {
-            const { timesMs, barMs, onSelect } = latest.current;
-            const fromMs = timesMs[plot.posToIdx(event.offsetX)];
-            if (barMs && fromMs !== undefined) onSelect?.(fromMs, fromMs + barMs);
+            const { timesMs, barMs, onSelect, onPick } = latest.current;
+            const point = pointAt(plot, latest.current, event.offsetX, event.offsetY);
+            const fromMs = timesMs[point.index];
+            if (onPick) onPick(point);
+            else if (barMs && fromMs !== undefined) onSelect?.(fromMs, fromMs + barMs);
           }),
       ],
     },
@@ -134,10 +179,10 @@ export function Chart(props: Props) {
   const plot = useRef<uPlot>(null);
   const latest = useRef(props);
   latest.current = props;
-  const [hovered, setHovered] = useState<number>();
+  const [hovered, setHovered] = useState<Point>();
   const colors = [useStore(theme), ...props.series.map((one) => one.color)].join();
 
-  // biome-ignore lint/correctness/useExhaustiveDependencies: uPlot reads its colors only once.
+  // biome-ignore lint/correctness/useExhaustiveDependencies: uPlot reads its options only once.
   useEffect(() => {
     const element = holder.current as HTMLElement;
     const created = new uPlot(
@@ -154,25 +199,34 @@ export function Chart(props: Props) {
       resizing.disconnect();
       created.destroy();
     };
-  }, [colors]);
+  }, [colors, props.dotted, props.height]);
 
   // biome-ignore lint/correctness/useExhaustiveDependencies: only new data needs a new picture.
   useEffect(() => plot.current?.setData(plotData(props)), [props.timesMs, props.series]);
 
-  const hoveredMs = props.timesMs[hovered ?? -1];
-  const side = (hovered ?? 0) > props.timesMs.length / 2 ? "left" : "right";
+  const hoveredMs = props.timesMs[hovered?.index ?? -1];
+  const left =
+    plot.current && hoveredMs ? plot.current.over.offsetLeft + (plot.current.cursor.left ?? 0) : 0;
+  const side = (hovered?.index ?? 0) > props.timesMs.length / 2 ? "left" : "right";
   return (
     <div className={`chart ${props.onSelect ? "selectable" : ""}`}>
       <div ref={holder} role="img" aria-label={props.label} style={{ height: props.height }} />
       {hoveredMs !== undefined && (
-        <div className={`chart-tip ${side}`} aria-hidden>
+        <div className={`chart-tip ${side}`} style={{ left }} aria-hidden>
           <strong>{dateTime(hoveredMs)}</strong>
-          {props.series.map((one) => (
-            <div key={one.name}>
-              <Swatch color={one.color} /> {one.name}{" "}
-              <b>{props.format(one.values[hovered ?? 0] ?? 0)}</b>
-            </div>
-          ))}
+          {props.series.map(({ name, color, values }, index) => {
+            const value = values[hovered?.index ?? 0] ?? null;
+            const isPicked = props.onPick && index === hovered?.series;
+            return (
+              (index < TIP_ROWS_MAX || isPicked) && (
+                // biome-ignore lint/suspicious/noArrayIndexKey: shortened names may be equal.
+                <div key={index} className={isPicked ? "picked" : ""}>
+                  <Swatch color={color} /> <span>{name}</span>{" "}
+                  <b>{value === null ? UNKNOWN : props.format(value)}</b>
+                </div>
+              )
+            );
+          })}
         </div>
       )}
     </div>

@@ -22,7 +22,7 @@ export function Dialog({ title, onClose, size, children }: Props) {
   useLayoutEffect(() => {
     const dialog = element.current;
     dialog?.showModal();
-    dialog?.querySelector<HTMLElement>("input, select, textarea")?.focus();
+    dialog?.querySelector<HTMLElement>("input:not([type=search]), select, textarea")?.focus();
     // Closing returns the focus to the control that opened the dialog.
     return () => dialog?.close();
   }, []);

@@ -5,7 +5,7 @@ import { type ReactNode, useEffect } from "react";
 import { href, hrefWith } from "../route";
 import { escaped } from "../text/escapes";
 
-export type Tone = "ok" | "warning" | "bad" | "neutral";
+export type Tone = "ok" | "warning" | "bad" | "neutral" | "accent";
 
 export function useTitle(title: string): void {
   useEffect(() => {

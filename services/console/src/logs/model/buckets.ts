@@ -11,19 +11,35 @@ const INTERVALS_MS = [
   ...[1, 2, 3, 6, 12].map((count) => count * HOUR),
 ];
 
+export interface Axis {
+  intervalMs: number;
+  /** A local midnight, at which a bucket begins. */
+  originMs: number;
+  firstMs: number;
+  length: number;
+}
+
+/** Divides a period into buckets of a round length. */
+export function axisOf(fromMs: number, toMs: number, bucketsMax: number): Axis {
+  const shortest = Math.max(1, toMs - fromMs) / bucketsMax;
+  const intervalMs = INTERVALS_MS.find((ms) => ms >= shortest) ?? Math.ceil(shortest / DAY) * DAY;
+  const originMs = new Date(fromMs).setHours(0, 0, 0, 0) || 0;
+  const firstMs = fromMs - ((fromMs - originMs) % intervalMs);
+  const length = Math.max(1, Math.ceil((toMs - firstMs) / intervalMs));
+  return { intervalMs, originMs, firstMs, length };
+}
+
 export class Buckets {
   readonly intervalMs: number;
-  /** A local midnight, at which a bucket begins. */
   readonly originMs: number;
   #firstMs: number;
   readonly #counts: Record<LevelClass, number[]>;
 
   constructor(fromMs: number, toMs: number) {
-    const shortest = Math.max(1, toMs - fromMs) / BUCKETS_MAX;
-    this.intervalMs = INTERVALS_MS.find((ms) => ms >= shortest) ?? Math.ceil(shortest / DAY) * DAY;
-    this.originMs = new Date(fromMs).setHours(0, 0, 0, 0) || 0;
-    this.#firstMs = fromMs - ((fromMs - this.originMs) % this.intervalMs);
-    const length = Math.max(1, Math.ceil((toMs - this.#firstMs) / this.intervalMs));
+    const { intervalMs, originMs, firstMs, length } = axisOf(fromMs, toMs, BUCKETS_MAX);
+    this.intervalMs = intervalMs;
+    this.originMs = originMs;
+    this.#firstMs = firstMs;
     const zeros = () => Array<number>(length).fill(0);
     this.#counts = {
       error: zeros(),

@@ -6,11 +6,21 @@ import schema from "./schema.json";
 export const DEFAULT_COLUMNS = ["level", "service"];
 const WIDTH_MIN = 8;
 const WIDTH_MAX = 36;
+const PAIR = /(?:^|[\s([,;])([\w.@-]+)=(?:"([^"]*)"|([^\s,;)\]]*))/g;
 const PREFIXES = ["", ...[...schema.nested, "message"].map((name) => `${name}.`)];
 
 /** True if a query finds the field under this name. */
 export function hasName(field: Field, name: string): boolean {
   return PREFIXES.some((prefix) => field.name === prefix + name);
+}
+
+/** Queries also find `name=value` within a message, which a hit does not list among its fields. */
+function pairIn(message: string, name: string): string {
+  if (!message.includes(`${name}=`)) return "";
+  for (const [, key, quoted, bare] of message.matchAll(PAIR)) {
+    if (key === name) return quoted ?? bare ?? "";
+  }
+  return "";
 }
 
 /** Returns the values of a field, or an empty text if the line lacks it. */
@@ -24,6 +34,7 @@ export function cellText(line: Line, name: string): string {
   const found = own.length
     ? own
     : line.headerFields.filter(({ name }) => headerNames.includes(name));
+  if (!found.length) return pairIn(line.message, name);
   return found.map(({ value }) => value ?? "null").join(", ");
 }
 

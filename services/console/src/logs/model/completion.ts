@@ -1,69 +1,93 @@
 /** Completions for the query and for the list of topics. */
 
+import type { FieldList, FieldSummary } from "@millstream/v1/search_fields_pb";
+import { compact } from "../../text/numbers";
 import type { Completions } from "../../ui/completing_input";
 import { LEVELS } from "./levels";
-import { type Line, REQUEST_FIELDS } from "./line";
-import { canFilter, LOG_TOPICS, nameInQuery, valueInQuery } from "./query";
-import schema from "./schema.json";
+import { canFilter, LOG_TOPICS, nameInQuery, unquoted, valueInQuery } from "./query";
 
+// These are offered until the cluster has responded.
 const CORE_FIELDS = ["level", "service", "message", "host", "logger", "trace_id", "exception"];
-const OPTIONS_MAX = 10;
-const NAMES_MAX = 500;
-const VALUES_MAX = 50;
-const VALUE_LENGTH_MAX = 80;
-const NESTED = new RegExp(`^(${schema.nested.join("|")})\\.`);
-// A field name or a word, then possibly an operator and the beginning of a value.
-const TERM_AT_END = /(?:^|[\s(])([\w@./-]*)(?:(=|!=|[<>]=?)([^\s()"']*))?$/;
+const OPTIONS_MAX = 50;
+// A name or a phrase, then possibly an operator and a value. The last quote may still be open.
+const TERM =
+  /("(?:\\.|[^"\\])*"?|'[^']*'?|[^\s()"=!<>~]+)(?:(===|!?[=~]|[<>]=?)("(?:\\.|[^"\\])*"?|'[^']*'?|[^\s()]*))?/g;
 
-/** The field names and values that the user's searches have returned. */
-export class Vocabulary {
-  readonly #values = new Map<string, Set<string>>(
-    [...CORE_FIELDS, ...REQUEST_FIELDS].map((name) => [name, new Set()]),
-  );
-
-  learn(lines: readonly Line[]): void {
-    for (const line of lines) {
-      for (const field of [...line.fields, ...line.headerFields].filter(canFilter)) {
-        this.#add(field.name.replace(NESTED, ""), field.value);
-      }
-      this.#add("@topic", line.topic);
-    }
-  }
-
-  #add(name: string, value: string | undefined): void {
-    const values = this.#values.get(name) ?? new Set();
-    if (this.#values.size < NAMES_MAX) this.#values.set(name, values);
-    if (value && value.length <= VALUE_LENGTH_MAX && values.size < VALUES_MAX) values.add(value);
-  }
-
-  complete(query: string, caret: number): Completions {
-    const before = query.slice(0, caret);
-    const isInQuotes = before.replace(/\\./g, "").split('"').length % 2 === 0;
-    const [, name, operator, value = ""] = (!isInQuotes && TERM_AT_END.exec(before)) || [];
-    const end = caret + (/^[^\s()]*/.exec(query.slice(caret))?.[0].length ?? 0);
-    if (name === undefined) return { start: caret, end, options: [] };
-    if (operator) {
-      const values = name === "level" ? LEVELS : [...(this.#values.get(name) ?? [])].sort();
-      const options = best(values, value).map((one) => ({ text: valueInQuery(one), note: "" }));
-      return {
-        start: caret - value.length,
-        end,
-        options: options.filter(({ text }) => text !== value),
-      };
-    }
-    const options = best([...this.#values.keys()], name).map((one) => ({
-      text: `${nameInQuery(one)}${one === "level" ? ">=" : "="}`,
-      note: "field",
-    }));
-    return { start: caret - name.length, end, options };
-  }
+interface Term {
+  /** The field whose value is being typed. Undefined while a name is being typed. */
+  field?: string;
+  typed: string;
+  /** The part of the query that a completion replaces. */
+  start: number;
+  end: number;
 }
 
-/** Returns the candidates that begin with the typed text, and then those that contain it. */
-function best(candidates: readonly string[], typed: string): string[] {
-  const position = (one: string) => one.toLowerCase().indexOf(typed.toLowerCase());
-  const found = candidates.filter((one) => position(one) >= 0);
-  return found
+/** Returns undefined where nothing can be completed, as in a phrase or a regular expression. */
+export function termAt(query: string, caret: number): Term | undefined {
+  for (const { 0: whole, 1: name = "", 2: operator = "", index } of query.matchAll(TERM)) {
+    const end = index + whole.length;
+    if (caret < index || caret > end) continue;
+    const valueStart = index + name.length + operator.length;
+    if (caret <= index + name.length) {
+      if (/^["']/.test(name)) return undefined;
+      return { typed: query.slice(index, caret), start: index, end: valueStart };
+    }
+    if (caret < valueStart || operator.endsWith("~") || name === "@pattern") return undefined;
+    return {
+      field: unquoted(name),
+      typed: unquoted(query.slice(valueStart, caret)),
+      start: valueStart,
+      end,
+    };
+  }
+  return { typed: "", start: caret, end: caret };
+}
+
+/** `list` has all fields while a name is being typed, and otherwise the field of the value. */
+export function completeQuery(
+  list: FieldList | undefined,
+  query: string,
+  caret: number,
+): Completions {
+  const term = termAt(query, caret);
+  if (!term) return { start: caret, end: caret, options: [] };
+  const { field, typed, start, end } = term;
+  const options =
+    field === undefined ? nameOptions(list?.fields ?? [], typed) : valueOptions(field, list, typed);
+  return { start, end, options: options.filter(({ text }) => text !== query.slice(start, end)) };
+}
+
+type Options = Completions["options"];
+
+const plain = (text: string) => ({ text, note: "" });
+
+function nameOptions(fields: readonly FieldSummary[], typed: string): Options {
+  const names = fields.map(({ name, types }) => ({ text: name, note: types[0] ?? "" }));
+  const others = [...(names.length ? [] : CORE_FIELDS), "@topic"].filter(
+    (name) => !names.some(({ text }) => text === name),
+  );
+  return best([...names, ...others.map(plain)], typed).map(({ text, note }) => ({
+    text: `${nameInQuery(text)}${text === "level" ? ">=" : "="}`,
+    note,
+  }));
+}
+
+function valueOptions(name: string, list: FieldList | undefined, typed: string): Options {
+  if (name === "level") return best(LEVELS.map(plain), typed);
+  const values = (list?.fields[0]?.values ?? [])
+    .filter(({ value }) => canFilter({ name, value, searchable: true }))
+    .map(({ value, count, countError }) => ({
+      text: value,
+      note: `${countError || list?.provisional ? "≥" : ""}${compact(Number(count))}`,
+    }));
+  return best(values, typed).map(({ text, note }) => ({ text: valueInQuery(text), note }));
+}
+
+/** Returns the options that begin with the typed text, and then those that contain it. */
+export function best(options: Options, typed: string): Options {
+  const position = ({ text }: Options[number]) => text.toLowerCase().indexOf(typed.toLowerCase());
+  return options
+    .filter((option) => position(option) >= 0)
     .sort((a, b) => Math.sign(position(a)) - Math.sign(position(b)))
     .slice(0, OPTIONS_MAX);
 }
@@ -85,12 +109,12 @@ export function completeTopics(
   }
   const patterns = [...counts].filter(([, count]) => count > 1).map(([pattern]) => pattern);
   const typed = text.slice(start, end);
-  const found = best([LOG_TOPICS, ...patterns, ...topics], typed.replace(/\*$/, "")).filter(
-    (one) => one !== typed,
-  );
   const note = (entry: string) => {
     if (entry === LOG_TOPICS) return "all log topics";
     return counts.has(entry) ? `${counts.get(entry)} topics` : "";
   };
-  return { start, end, options: found.map((one) => ({ text: one, note: note(one) })) };
+  const options = [LOG_TOPICS, ...patterns, ...topics]
+    .filter((entry) => entry !== typed)
+    .map((entry) => ({ text: entry, note: note(entry) }));
+  return { start, end, options: best(options, typed.replace(/\*$/, "")) };
 }

@@ -12,6 +12,11 @@ function quoted(text: string): string {
   return `"${text.replace(/["\\]/g, "\\$&")}"`;
 }
 
+/** Removes the quotes around a name or a value. The closing quote may be missing. */
+export function unquoted(text: string): string {
+  return /^["']/.test(text) ? text.replace(/^.|\\(["'\\])|["']$/g, "$1") : text;
+}
+
 export function nameInQuery(name: string): string {
   return /^[\w@][\w.@/-]*$/.test(name) && !KEYWORD.test(name) ? name : quoted(name);
 }

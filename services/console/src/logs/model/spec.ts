@@ -1,8 +1,7 @@
-/** A search as the URL describes it, and the same search as a command. */
+/** A search as the URL describes it. */
 
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
 import type { Params } from "../../route";
-import { shellWord } from "../../text/escapes";
 import { iso } from "../../text/times";
 import { topicList } from "./query";
 
@@ -33,6 +32,12 @@ export function periodParams(fromMs: number, toMs: number): Params {
   return { since: iso(Math.floor(fromMs)), until: iso(Math.ceil(toMs)), live: "" };
 }
 
+/** As `periodParams`, but a longer period is widened to whole seconds. */
+export function zoomParams(fromMs: number, toMs: number): Params {
+  const stepMs = toMs - fromMs > 10_000 ? 1_000 : 1;
+  return periodParams(Math.floor(fromMs / stepMs) * stepMs, Math.ceil(toMs / stepMs) * stepMs);
+}
+
 const UNIT_MS: Record<string, number> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
 
 /** Returns the milliseconds of an age such as `15m`, or undefined for any other text. */
@@ -45,19 +50,4 @@ export function ageMs(text: string): number | undefined {
 export function brokerNowMs(spec: Spec, progress: SearchProgress | undefined): number | undefined {
   const age = ageMs(spec.since);
   return age && progress?.sinceMs !== undefined ? Number(progress.sinceMs) + age : undefined;
-}
-
-/** `address` is the URL of the console. */
-export function command(spec: Spec, isLive: boolean, address: URL): string {
-  const isSecure = address.protocol === "https:";
-  const server = `${address.hostname}:${address.port || (isSecure ? 443 : 80)}`;
-  const words = [
-    ...["millstream", isLive ? "tail" : "search", "-b", server],
-    ...(isSecure ? ["-X", "security.protocol=SSL"] : []),
-    ...(spec.since && !isLive ? ["--since", spec.since] : []),
-    ...(spec.until ? ["--until", spec.until] : []),
-  ];
-  const operands = [spec.topics.join(","), spec.query].filter(Boolean);
-  if (operands.some((operand) => operand.startsWith("-"))) words.push("--");
-  return [...words, ...operands].map(shellWord).join(" ");
 }

@@ -3,8 +3,10 @@
 import { DEFAULT_COLUMNS } from "./columns";
 
 export const TABS = { lines: "Lines", patterns: "Patterns", chart: "Chart" };
-export const DEFAULT_TOP = 10;
-const TOP_MAX = 1_000;
+export const GRAPH_TOP_MAX = 50;
+const TABLE_TOP_MAX = 1_000;
+const DEFAULT_TOP = 10;
+const PARAMETER = /^(tab|columns|wrap|order|new|only|stat|by|top|as|fields|\w+\.sort)$/;
 
 export interface View {
   tab: keyof typeof TABS;
@@ -42,9 +44,15 @@ export function toggled(names: readonly string[], name: string): string[] {
   return names.includes(name) ? names.filter((other) => other !== name) : [...names, name];
 }
 
+/** Returns the parameters that a saved search keeps besides its topics, query and time range. */
+export function viewParams(params: URLSearchParams): Record<string, string> {
+  return Object.fromEntries([...params].filter(([name]) => PARAMETER.test(name)));
+}
+
 export function viewOf(params: URLSearchParams): View {
   const tab = params.get("tab") ?? "";
   const top = Math.floor(Number(params.get("top")));
+  const asTable = params.get("as") === "table";
   return {
     tab: Object.hasOwn(TABS, tab) ? (tab as View["tab"]) : "lines",
     columns: splitNames(params.get("columns") ?? joinNames(DEFAULT_COLUMNS)),
@@ -54,7 +62,7 @@ export function viewOf(params: URLSearchParams): View {
     onlyNew: params.get("only") === "new",
     statistic: params.get("stat") ?? "",
     groupBy: splitNames(params.get("by") ?? ""),
-    top: top > 0 ? Math.min(top, TOP_MAX) : DEFAULT_TOP,
-    asTable: params.get("as") === "table",
+    top: top > 0 ? Math.min(top, asTable ? TABLE_TOP_MAX : GRAPH_TOP_MAX) : DEFAULT_TOP,
+    asTable,
   };
 }

@@ -3,15 +3,17 @@
 import { ZoomOut } from "lucide-react";
 import { use } from "react";
 import type { Params } from "../../route";
-import { compact, count, counted, duration } from "../../text/numbers";
+import { count, counted, duration } from "../../text/numbers";
 import { Button } from "../../ui/button";
 import { Chart, Swatch } from "../../ui/chart";
+import { PHONE_WIDTH, useIsNarrow } from "../../ui/screen";
 import { CLASSES } from "../model/levels";
-import { periodParams } from "../model/spec";
+import { periodParams, zoomParams } from "../model/spec";
 import { LineActionsContext } from "../record/actions";
 import type { RunningSearch } from "../search/use_search";
 
-const HEIGHT = 120;
+const HEIGHT = 104;
+const PHONE_HEIGHT = 64;
 
 export function Histogram({
   search,
@@ -23,6 +25,7 @@ export function Histogram({
   const { filter } = use(LineActionsContext);
   const { picture, activity } = search.counts;
   const { fromMs, toMs } = search.period;
+  const height = useIsNarrow(PHONE_WIDTH) ? PHONE_HEIGHT : HEIGHT;
 
   function zoomOut(from: number) {
     const span = toMs - from;
@@ -30,19 +33,9 @@ export function Histogram({
     onZoom(periodParams(end - 3 * span, end));
   }
 
-  function zoomIn(from: number, to: number) {
-    const precisionMs = to - from > 10_000 ? 1_000 : 1;
-    onZoom(
-      periodParams(
-        Math.floor(from / precisionMs) * precisionMs,
-        Math.ceil(to / precisionMs) * precisionMs,
-      ),
-    );
-  }
-
   const isStopped = activity === "stopped" || search.hits.activity === "stopped";
   return (
-    <section className="card histogram" aria-label="Hits over time">
+    <section className="histogram" aria-label="Hits over time">
       <header>
         <h2>{picture ? counted(picture.total, "hit") : "Hits"}</h2>
         <div className="legend">
@@ -70,12 +63,12 @@ export function Histogram({
           timesMs={picture.timesMs}
           series={picture.series}
           barMs={picture.intervalMs}
-          format={compact}
-          height={HEIGHT}
-          onSelect={zoomIn}
+          format={count}
+          height={height}
+          onSelect={(from, to) => onZoom(zoomParams(from, to))}
         />
       ) : (
-        <div className="chart-placeholder" style={{ height: HEIGHT }}>
+        <div className="chart-placeholder" style={{ height }}>
           {isStopped ? "The hits were not counted." : "Counting…"}
         </div>
       )}

@@ -1,25 +1,32 @@
 /** The endless list of hits. Only the visible lines are in the document. */
 
 import { useVirtualizer } from "@tanstack/react-virtual";
-import { type KeyboardEvent, useEffect, useRef, useState } from "react";
+import { type CSSProperties, type KeyboardEvent, useEffect, useRef, useState } from "react";
 import { setParams } from "../../route";
 import { day } from "../../text/times";
 import { Button } from "../../ui/button";
+import { columnWidth } from "../model/columns";
+import type { View } from "../model/view";
 import { LineRow } from "../record/line_row";
 import type { RunningSearch } from "../search/use_search";
+import { ColumnTitles } from "./column_titles";
 
 const ROW_HEIGHT = 27;
 // The next page is loaded when the user comes this close to the last line.
 const LOAD_AHEAD_LINES = 60;
+const MEASURED_LINES = 50;
+const CHARACTER_PIXELS = 7.5;
+const CLOCK_WIDTH = 12;
 const STEPS: Record<string, number> = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 };
 
 interface Props {
   search: RunningSearch;
+  view: View;
   openId: string | null;
   isLive: boolean;
 }
 
-export function LineList({ search, openId, isLive }: Props) {
+export function LineList({ search, view, openId, isLive }: Props) {
   const { lines, hasMore, activity } = search.hits;
   const scroller = useRef<HTMLDivElement>(null);
   // Sizes are cached by index. A cache by line would grow for as long as a live tail runs.
@@ -35,7 +42,23 @@ export function LineList({ search, openId, isLive }: Props) {
     ? focused
     : virtual.range?.startIndex;
   const today = day(Date.now());
-  const showsDay = [lines[0], lines.at(-1)].some((line) => line && day(line.timestampMs) !== today);
+  const days = [lines[0], lines.at(-1)].map((line) => (line ? day(line.timestampMs) : today));
+  const showsDay = days.some((text) => text !== today);
+  const further = view.oldestFirst ? "newer" : "older";
+
+  // Columns only grow, so that they do not jump back and forth while lines pass.
+  const [widths] = useState(() => new Map<string, number>());
+  const measured = lines.slice(items[0]?.index, (items[0]?.index ?? 0) + MEASURED_LINES);
+  for (const name of view.columns) {
+    widths.set(name, Math.max(widths.get(name) ?? 0, columnWidth(measured, name)));
+  }
+  const timeWidth =
+    CLOCK_WIDTH + (showsDay ? 2 + Math.max(...days.map(({ length }) => length)) : 0);
+  const tracks = [timeWidth, ...view.columns.map((name) => widths.get(name) ?? 0)];
+  const layout = {
+    "--columns": tracks.map((width) => `${width + 0.2}ch`).join(" "),
+    "--columns-width": `${tracks.reduce((total, width) => total + width + 2) * CHARACTER_PIXELS}px`,
+  } as CSSProperties;
 
   const isNearEnd = (items.at(-1)?.index ?? 0) >= lines.length - LOAD_AHEAD_LINES;
   useEffect(() => {
@@ -67,13 +90,18 @@ export function LineList({ search, openId, isLive }: Props) {
   return (
     // biome-ignore lint/a11y/noStaticElementInteractions: the keys come from the buttons inside.
     <div
-      className="line-list"
+      className={`line-list ${view.wraps ? "wraps" : ""}`}
+      style={layout}
       ref={scroller}
       onKeyDown={onKeyDown}
       onPointerDown={pause}
       onScroll={({ currentTarget }) => currentTarget.scrollTop > ROW_HEIGHT && pause()}
     >
-      <ol aria-label="Lines, newest first" style={{ height: virtual.getTotalSize() }}>
+      <ColumnTitles columns={view.columns} />
+      <ol
+        aria-label={`Lines, ${view.oldestFirst ? "oldest" : "newest"} first`}
+        style={{ height: virtual.getTotalSize() }}
+      >
         {items.map(({ index, start }) => {
           const line = lines[index];
           return (
@@ -88,6 +116,8 @@ export function LineList({ search, openId, isLive }: Props) {
                 <LineRow
                   line={line}
                   showsDay={showsDay}
+                  columns={view.columns}
+                  wraps={view.wraps}
                   isOpen={line.id === openId}
                   isTabStop={index === tabStop}
                   onToggle={() => setParams({ open: line.id === openId ? "" : line.id, live: "" })}
@@ -98,11 +128,11 @@ export function LineList({ search, openId, isLive }: Props) {
         })}
       </ol>
       <div className="list-end">
-        {activity === "searching" && "Searching for older lines…"}
+        {activity === "searching" && `Searching for ${further} lines…`}
         {activity === "stopped" && hasMore && (
           <Button onClick={search.loadMore}>Continue the search</Button>
         )}
-        {activity !== "searching" && !hasMore && "There are no older hits in this time range."}
+        {activity !== "searching" && !hasMore && `There are no ${further} hits in this time range.`}
       </div>
     </div>
   );

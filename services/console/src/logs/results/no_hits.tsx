@@ -38,7 +38,10 @@ export function NoHits({ spec, search, onChange }: Props) {
           Python programs can log with <code>millstream.logging.MillstreamHandler</code>. For
           example data, start a node with <code>millstream up --sample</code>.
         </p>
-        <Button kind="primary" onClick={() => onChange({ live: "1", until: "" })}>
+        <Button
+          kind="primary"
+          onClick={() => onChange({ live: "1", until: "", tab: "", order: "" })}
+        >
           Wait for lines
         </Button>
       </Empty>

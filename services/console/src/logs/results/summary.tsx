@@ -1,21 +1,21 @@
 /** Says what was searched, how far the search has come, and what it could not search. */
 
 import type { SearchProgress } from "@millstream/v1/search_service_pb";
-import { Download, Link, Square, Terminal } from "lucide-react";
+import { Square } from "lucide-react";
 import { useEffect, useState } from "react";
 import { sentence } from "../../api/failure";
-import { absolute, hrefWith } from "../../route";
+import { hrefWith } from "../../route";
 import { escaped } from "../../text/escapes";
 import { bytes, count, counted, listed } from "../../text/numbers";
 import { dateTime, period as periodText, zone } from "../../text/times";
 import { Button } from "../../ui/button";
-import { copy } from "../../ui/export";
 import { Notice } from "../../ui/states";
 import { LOG_TOPICS } from "../model/query";
-import { command, periodParams, type Spec } from "../model/spec";
+import { periodParams, type Spec } from "../model/spec";
+import type { View } from "../model/view";
 import { FUTURE_LINES_MAX } from "../search/future";
+import type { RunningScan } from "../search/scan";
 import type { RunningSearch } from "../search/use_search";
-import { DownloadDialog } from "./download_dialog";
 import { isWithoutTopics } from "./no_hits";
 
 const SLOW_START_MS = 2_000;
@@ -26,6 +26,9 @@ const SCOPE_NAMES = new Map([
 
 interface Props {
   spec: Spec;
+  view: View;
+  /** The scans of the current tab and of the sidebar. */
+  scans: readonly RunningScan[];
   isLive: boolean;
   search: RunningSearch;
 }
@@ -35,7 +38,7 @@ function fractionOf(progress: SearchProgress | undefined): number {
   return done && done / (done + Number(progress?.bytesRemaining));
 }
 
-function statement({ spec, isLive, search: { hits, counts, period } }: Props): string {
+function statement({ spec, view, isLive, search: { hits, counts, period } }: Props): string {
   const { progress, lines, hasMore, activity } = hits;
   const topics = SCOPE_NAMES.get(spec.topics.join()) ?? listed(spec.topics, 3);
   if (isLive && activity === "live") {
@@ -55,62 +58,40 @@ function statement({ spec, isLive, search: { hits, counts, period } }: Props): s
     return `The search of ${where} was stopped after ${scanned}.${reached}`;
   if (counts.activity === "counting")
     return `Counting the hits in ${where} ${range}: ${scanned} so far…`;
-  const shown = hasMore ? ` The newest ${count(lines.length)} hits are loaded.` : "";
+  const end = view.oldestFirst ? "oldest" : "newest";
+  const shown =
+    hasMore && view.tab === "lines" ? ` The ${end} ${count(lines.length)} hits are loaded.` : "";
   return `Searched ${where} ${range} (${scanned}).${shown}`;
 }
 
 export function Summary(props: Props) {
-  const { spec, isLive, search } = props;
-  const { hits, counts, period } = search;
-  const [isDownloading, setIsDownloading] = useState(false);
-  const running =
-    hits.activity === "searching" ? hits : counts.activity === "counting" ? counts : undefined;
-  // A relative range would show other lines by the time that someone follows the link.
-  const pinned =
-    isLive || period.fromMs === undefined ? {} : periodParams(period.fromMs, period.toMs);
+  const { isLive, search, scans } = props;
+  const { hits, counts } = search;
+  const running = [hits, ...scans, counts].find(({ activity }) =>
+    ["searching", "running", "counting"].includes(activity),
+  );
+
+  function stop() {
+    // Without hits, the scans wait until the search is continued.
+    for (const scan of hits.lines.length ? scans : []) scan.stop();
+    search.stop();
+  }
+
   return (
-    <header className="summary">
+    <footer className="summary">
       <p>
         {hits.activity === "live" && <span className="dot ok pulse" aria-hidden />}
         {escaped(statement(props))}
       </p>
-      <div className="actions">
-        {running && !isLive && (
-          <Button icon={Square} onClick={search.stop}>
-            Stop
-          </Button>
-        )}
-        <Button
-          kind="quiet"
-          icon={Link}
-          label="Copy link"
-          onClick={() => copy(absolute(hrefWith(pinned)), "the link")}
-        />
-        <Button
-          kind="quiet"
-          icon={Terminal}
-          label="Copy as command"
-          onClick={() => copy(command(spec, isLive, new URL(location.href)), "the command")}
-        />
-        <Button
-          kind="quiet"
-          icon={Download}
-          label="Download"
-          disabled={!hits.lines.length}
-          onClick={() => setIsDownloading(true)}
-        />
-      </div>
+      {running && !isLive && (
+        <Button icon={Square} onClick={stop}>
+          Stop
+        </Button>
+      )}
       {running && (
         <progress aria-label="Progress of the search" value={fractionOf(running.progress)} />
       )}
-      {isDownloading && (
-        <DownloadDialog
-          spec={spec}
-          sinceMs={period.fromMs}
-          onClose={() => setIsDownloading(false)}
-        />
-      )}
-    </header>
+    </footer>
   );
 }
 

@@ -72,7 +72,10 @@ export class Counter {
   async #count({ lines, hasMore, progress, activity, skipped }: FeedState): Promise<void> {
     const { fromMs, toMs } = this.period(progress);
     this.#clockOffsetMs = toMs - this.#startMs;
-    const oldestLoadedMs = lines.at(-1)?.timestampMs ?? toMs - EMPTY_PERIOD_MS;
+    const ends = [lines[0], lines.at(-1)];
+    const oldestLoadedMs = Math.min(
+      ...ends.map((line) => line?.timestampMs ?? toMs - EMPTY_PERIOD_MS),
+    );
     if (!hasMore && !skipped) {
       this.#buckets = new Buckets(fromMs ?? Math.min(oldestLoadedMs, toMs - 1), toMs);
       for (const line of lines) this.#buckets.add(line.timestampMs, line.levelClass, 1);

@@ -14,10 +14,10 @@ const LIVE_BYTES_MAX = 32 << 20;
 const REFRESH_MS = 200;
 
 export interface FeedState {
-  /** Newest first. */
+  /** In the order of the search. */
   lines: readonly Line[];
   activity: "searching" | "live" | "idle" | "stopped";
-  /** True if older hits may exist. */
+  /** True if further hits may exist. */
   hasMore: boolean;
   /** The period in the future of which only the first few hits are among the lines. */
   skipped?: { fromMs: number; toMs: number };
@@ -50,11 +50,11 @@ export class Feed {
   #arrived: Line[] = [];
   #refresh?: ReturnType<typeof setTimeout>;
 
-  constructor(call: Search, spec: Spec) {
+  constructor(call: Search, spec: Spec, newestFirst = true) {
     this.#call = call;
     this.#future = new FutureLines(spec);
     const limit = BigInt(PAGE_LINES);
-    this.#request = { ...spec, newestFirst: true, highlight: true, interpret: true, limit };
+    this.#request = { ...spec, newestFirst, highlight: true, interpret: true, limit };
   }
 
   /** Loads the first page. With `follow`, new lines are added until `stop` is called. */

@@ -25,7 +25,7 @@ export class FutureLines {
     request: Request,
     run: (request: Request) => AsyncIterable<SearchResponse>,
   ): AsyncGenerator<SearchResponse> {
-    if (request.until || request.cursor?.length) return yield* run(request);
+    if (!request.newestFirst || request.until || request.cursor?.length) return yield* run(request);
     let endsInFuture = false;
     let isReplaced = false;
     for await (const response of run(request)) {

@@ -14,32 +14,25 @@ const RETRY_MS = 1_000;
 const SILENCE_MS_MAX = 30_000;
 
 /**
- * Yields the responses. After a temporary failure, it calls `onWaiting` and continues at the last
- * cursor, so that no hit is lost or repeated. It ends without an error when `signal` is aborted.
+ * Yields the responses of a streaming call. After a temporary failure, it calls `onWaiting` and
+ * repeats the call. It ends without an error when `signal` is aborted.
  */
-export async function* responses(
-  call: Search,
-  first: Request,
+export async function* retrying<T>(
+  call: (options: { signal: AbortSignal }) => AsyncIterable<T>,
   signal: AbortSignal,
   onWaiting: (failure: Failure) => void,
-): AsyncGenerator<SearchResponse> {
-  let request = first;
+): AsyncGenerator<T> {
   while (!signal.aborted) {
     const attempt = new AbortController();
     const abort = () => attempt.abort(new ConnectError("no response", Code.Unavailable));
     let watchdog = setTimeout(abort, SILENCE_MS_MAX);
     signal.addEventListener("abort", abort);
     try {
-      for await (const response of call(request, { signal: attempt.signal })) {
+      for await (const response of call({ signal: attempt.signal })) {
         if (signal.aborted) return;
         clearTimeout(watchdog);
         watchdog = setTimeout(abort, SILENCE_MS_MAX);
-        const stored = response.progress?.following ? 0n : BigInt(response.hits.length);
-        const limit = request.limit === undefined ? undefined : request.limit - stored;
-        request = { ...request, cursor: response.cursor, limit };
         yield response;
-        // Responses that have piled up would otherwise be decoded without a pause for the user.
-        if (response.progress?.following) await new Promise((resolve) => setTimeout(resolve));
       }
       return;
     } catch (error) {
@@ -53,6 +46,24 @@ export async function* responses(
       abort();
     }
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+  }
+}
+
+/** As `retrying`, but continues at the last cursor, so that no hit is lost or repeated. */
+export async function* responses(
+  call: Search,
+  first: Request,
+  signal: AbortSignal,
+  onWaiting: (failure: Failure) => void,
+): AsyncGenerator<SearchResponse> {
+  let request = first;
+  for await (const response of retrying((options) => call(request, options), signal, onWaiting)) {
+    const stored = response.progress?.following ? 0n : BigInt(response.hits.length);
+    const limit = request.limit === undefined ? undefined : request.limit - stored;
+    request = { ...request, cursor: response.cursor, limit };
+    yield response;
+    // Responses that have piled up would otherwise be decoded without a pause for the user.
+    if (response.progress?.following) await new Promise((resolve) => setTimeout(resolve));
   }
 }
 

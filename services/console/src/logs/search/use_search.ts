@@ -3,7 +3,8 @@
 import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react";
 import { search } from "../../api/clients";
 import { useStore } from "../../store";
-import type { Spec } from "../model/spec";
+import { iso } from "../../text/times";
+import { brokerNowMs, type Spec } from "../model/spec";
 import { Counter } from "./counter";
 import { Feed } from "./feed";
 import { findOldest } from "./reading";
@@ -13,18 +14,18 @@ function onVisibilityChange(listener: () => void): () => void {
   return () => document.removeEventListener("visibilitychange", listener);
 }
 
-export function useSearch(spec: Spec, wantsLive: boolean) {
+export function useSearch(spec: Spec, wantsLive: boolean, oldestFirst: boolean) {
   // Without TLS, a browser opens only six connections to a broker for all of its tabs together.
   const isLive = useSyncExternalStore(onVisibilityChange, () => wantsLive && !document.hidden);
   const [repeats, setRepeats] = useState(0);
   // A pause keeps the lines, but going live starts at the present.
   const [starts, setStarts] = useState({ isLive, count: 0 });
   if (starts.isLive !== isLive) setStarts({ isLive, count: starts.count + Number(isLive) });
-  const id = JSON.stringify([spec, repeats, starts.count]);
+  const id = JSON.stringify([spec, oldestFirst, repeats, starts.count]);
 
   // biome-ignore lint/correctness/useExhaustiveDependencies: the id includes the spec.
   const { feed, counter } = useMemo(() => {
-    const feed = new Feed(search, spec);
+    const feed = new Feed(search, spec, !oldestFirst);
     return { feed, counter: new Counter(search, findOldest, spec, feed) };
   }, [id]);
 
@@ -41,11 +42,24 @@ export function useSearch(spec: Spec, wantsLive: boolean) {
 
   const hits = useStore(feed.state);
   const repeat = () => setRepeats(repeats + 1);
+  const period = counter.period(hits.progress);
+
+  /** Returns the search with a fixed time range, so that later scans describe the same lines. The
+   * end stays open if there may be hits after it, as in a tail or from a wrong clock. */
+  function pinned(): Spec {
+    const endMs = brokerNowMs(spec, hits.progress) ?? -Infinity;
+    const newest = oldestFirst ? !hits.hasMore && hits.lines.at(-1) : hits.lines[0];
+    const hasEnd = spec.until || (newest && newest.timestampMs < endMs);
+    const since = period.fromMs === undefined ? "" : iso(period.fromMs);
+    return { ...spec, since, until: hasEnd ? iso(period.toMs) : "" };
+  }
+
   return {
     id,
+    pinned,
     hits,
     counts: useStore(counter.state),
-    period: counter.period(hits.progress),
+    period,
     // A tail that has failed must start again.
     loadMore: isLive && hits.activity === "stopped" ? repeat : () => void feed.loadMore(),
     repeat,

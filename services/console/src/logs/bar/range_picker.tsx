@@ -2,13 +2,13 @@
 
 import { useState } from "react";
 import { createPortal } from "react-dom";
-import type { Params } from "../route";
-import { HOUR_MS, inputTime, period as periodText, zone } from "../text/times";
-import { Button } from "../ui/button";
-import { Dialog } from "../ui/dialog";
-import { Input, textOf } from "../ui/fields";
-import { Notice } from "../ui/states";
-import { ALL_TIME, periodParams, type Spec } from "./model/spec";
+import type { Params } from "../../route";
+import { HOUR_MS, inputTime, period as periodText, zone } from "../../text/times";
+import { Button } from "../../ui/button";
+import { Dialog } from "../../ui/dialog";
+import { Input, textOf } from "../../ui/fields";
+import { Notice } from "../../ui/states";
+import { ALL_TIME, periodParams, type Spec } from "../model/spec";
 
 const PRESETS = new Map([
   ["5m", "Last 5 minutes"],

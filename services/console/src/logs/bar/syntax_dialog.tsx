@@ -1,4 +1,4 @@
-import { Dialog } from "../ui/dialog";
+import { Dialog } from "../../ui/dialog";
 
 const EXAMPLES = [
   ["timeout", "contain this text in any value"],
@@ -13,6 +13,8 @@ const EXAMPLES = [
   ["paid_at>2026-01-31T12:00Z", "have a later time in the field"],
   ["level>=warning", "have this level or a more severe one"],
   ['message~"order \\d+"', "match a regular expression"],
+  ["user===ann", "are counted under this value"],
+  ['@pattern="Order <*> failed"', "have this pattern"],
   ["shop timeout", "match both terms"],
   ["shop OR cart", "match at least one term"],
   ["NOT (healthz OR ping)", "do not match"],

@@ -1,20 +1,20 @@
 /** The controls that describe a search. */
 
 import { useQuery } from "@tanstack/react-query";
-import { CircleHelp, Layers, Pause, Play, Search } from "lucide-react";
+import { Bookmark, CircleHelp, Layers, Pause, Play, Search } from "lucide-react";
 import { useEffect, useRef, useState } from "react";
-import { allTopics } from "../api/queries";
-import { type Params, setParams } from "../route";
-import { Button } from "../ui/button";
-import { CompletingInput } from "../ui/completing_input";
-import { completeTopics, Vocabulary } from "./model/completion";
-import { topicList } from "./model/query";
-import { ageMs, DEFAULT_SINCE, type Spec } from "./model/spec";
+import { allTopics } from "../../api/queries";
+import { type Params, setParams } from "../../route";
+import { Button } from "../../ui/button";
+import { CompletingInput, useDraft } from "../../ui/completing_input";
+import { completeTopics } from "../model/completion";
+import { topicList } from "../model/query";
+import { ageMs, DEFAULT_SINCE, type Spec } from "../model/spec";
+import type { RunningSearch } from "../search/use_search";
 import { RangePicker } from "./range_picker";
-import type { RunningSearch } from "./search/use_search";
+import { SavedDialog } from "./saved_dialog";
 import { SyntaxDialog } from "./syntax_dialog";
-
-const LEARNED_LINES = 200;
+import { useCompletions } from "./use_completions";
 
 interface Props {
   spec: Spec;
@@ -23,30 +23,24 @@ interface Props {
   onChange: (changes: Params) => void;
 }
 
-/** A text that the user can edit, and that is replaced whenever `applied` changes. */
-function useDraft(applied: string) {
-  const [state, setState] = useState({ applied, draft: applied });
-  if (state.applied !== applied) setState({ applied, draft: applied });
-  return [state.draft, (draft: string) => setState({ applied, draft })] as const;
-}
-
 export function SearchBar({ spec, isLive, search, onChange }: Props) {
   const [query, setQuery] = useDraft(spec.query);
-  const [topics, setTopics] = useDraft(spec.topics.join(", "));
+  const [topics, setTopics] = useDraft(spec.topics.join() === "*" ? "" : spec.topics.join(", "));
   const [wantsTopics, setWantsTopics] = useState(false);
   const [showsSyntax, setShowsSyntax] = useState(false);
+  const [showsSaved, setShowsSaved] = useState(false);
   const known = useQuery({ ...allTopics, enabled: wantsTopics, refetchInterval: false });
   const names = known.data?.topics.filter((topic) => !topic.internal).map((topic) => topic.name);
   const { hits } = search;
 
-  const [vocabulary] = useState(() => new Vocabulary());
-  // biome-ignore lint/correctness/useExhaustiveDependencies: a live tail changes its lines too often.
-  useEffect(
-    () => vocabulary.learn(hits.lines.slice(0, LEARNED_LINES)),
-    [hits.activity, hits.lines.length > 0],
-  );
+  const scope = topicList(topics);
+  const completions = useCompletions(search.id, {
+    ...spec,
+    query,
+    topics: scope.length ? scope : ["*"],
+  });
 
-  const input = useRef<HTMLInputElement>(null);
+  const input = useRef<HTMLTextAreaElement>(null);
   const errorPosition = hits.failure?.details.position;
   useEffect(() => {
     if (errorPosition === undefined) return;
@@ -58,13 +52,19 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
 
   /** Every control applies the edited texts too. */
   function apply(changes: Params = {}) {
-    const list = topicList(topics).join(",");
+    const list = scope.join(",");
     onChange({ q: query.trim(), topics: list === "*" ? "" : list, ...changes });
   }
 
   function goLive() {
     const isRelative = !spec.since || ageMs(spec.since);
-    apply({ live: "1", until: "", ...(isRelative ? {} : { since: DEFAULT_SINCE }) });
+    apply({
+      live: "1",
+      until: "",
+      tab: "",
+      order: "",
+      ...(isRelative ? {} : { since: DEFAULT_SINCE }),
+    });
   }
 
   return (
@@ -98,7 +98,7 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
             invalid={errorPosition !== undefined && query === spec.query}
             value={query}
             onChange={setQuery}
-            complete={(text, caret) => vocabulary.complete(text, caret)}
+            {...completions}
           />
           <Button
             kind="quiet"
@@ -106,10 +106,20 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
             label="Query syntax"
             onClick={() => setShowsSyntax(true)}
           />
+          <Button
+            kind="quiet"
+            icon={Bookmark}
+            label="Saved searches"
+            data-shortcut="s"
+            onClick={() => {
+              apply();
+              setShowsSaved(true);
+            }}
+          />
         </div>
         <RangePicker spec={spec} period={search.period} onChange={apply} />
-        <Button type="submit" kind="primary">
-          Search
+        <Button type="submit" kind="primary" icon={Search}>
+          <span>Search</span>
         </Button>
         <Button
           className={`live ${isLive ? "is-live" : ""}`}
@@ -117,10 +127,11 @@ export function SearchBar({ spec, isLive, search, onChange }: Props) {
           data-shortcut="l"
           onClick={isLive ? () => setParams({ live: "" }) : goLive}
         >
-          {isLive ? "Pause" : "Live"}
+          <span>{isLive ? "Pause" : "Live"}</span>
         </Button>
       </form>
       {showsSyntax && <SyntaxDialog onClose={() => setShowsSyntax(false)} />}
+      {showsSaved && <SavedDialog onClose={() => setShowsSaved(false)} />}
     </search>
   );
 }

@@ -1,0 +1,133 @@
+/** Opens, saves and deletes the searches that the cluster stores. */
+
+import type { SavedSearch } from "@millstream/v1/saved_search_service_pb";
+import { useMutation, useQuery } from "@tanstack/react-query";
+import { Trash2 } from "lucide-react";
+import { useState } from "react";
+import { savedSearches } from "../../api/clients";
+import { failureOf } from "../../api/failure";
+import { href, useRoute } from "../../route";
+import { escaped } from "../../text/escapes";
+import { Button } from "../../ui/button";
+import { Dialog } from "../../ui/dialog";
+import { Input } from "../../ui/fields";
+import { Loaded, Notice } from "../../ui/states";
+import { toast } from "../../ui/toasts";
+import { ALL_TIME, specOf } from "../model/spec";
+import { TABS, viewOf, viewParams } from "../model/view";
+
+const NAME_LENGTH_MAX = 100;
+
+function hrefOf({ topics, query, since, until, view }: SavedSearch): string {
+  const shown = viewParams(new URLSearchParams(view));
+  const list = topics.join(",");
+  return href("logs", "", {
+    topics: list === "*" ? "" : list,
+    q: query,
+    since: since || ALL_TIME,
+    until,
+    ...shown,
+  });
+}
+
+function description({ topics, query, since, until, view }: SavedSearch): string {
+  const range = [since && `since ${since}`, until && `until ${until}`].join(" ").trim();
+  const tab = TABS[viewOf(new URLSearchParams(view)).tab];
+  return [tab, topics.join(", "), query, range || "all time"].filter(Boolean).join(" · ");
+}
+
+export function SavedDialog({ onClose }: { onClose: () => void }) {
+  const { params } = useRoute();
+  const [typed, setTyped] = useState("");
+  const [deleting, setDeleting] = useState<string>();
+  const name = typed.trim();
+  const list = useQuery({
+    queryKey: ["saved searches"],
+    queryFn: ({ signal }) => savedSearches.listSavedSearches({}, { signal }),
+    gcTime: 0,
+  });
+  const change = useMutation({
+    mutationFn: (write: () => Promise<unknown>) => write(),
+    onSettled: () => list.refetch(),
+  });
+  const failure = change.error && failureOf(change.error);
+  const replace = list.data?.searches.some((saved) => saved.name === name && saved.editable);
+
+  async function save() {
+    const view = new URLSearchParams(viewParams(params)).toString();
+    await savedSearches.saveSearch({ search: { name, ...specOf(params), view }, replace });
+    toast(`Saved the search ${escaped(name)}.`);
+    onClose();
+  }
+
+  function entry(saved: SavedSearch) {
+    const remove = () => savedSearches.deleteSavedSearch({ name: saved.name });
+    const isAsked = deleting === saved.name;
+    return (
+      <li key={saved.name}>
+        <div className="described">
+          <a href={hrefOf(saved)} title={`Saved by ${escaped(saved.owner)}`} onClick={onClose}>
+            {escaped(saved.name)}
+          </a>
+          <small>{escaped(description(saved))}</small>
+        </div>
+        {isAsked && (
+          <Button kind="danger" disabled={change.isPending} onClick={() => change.mutate(remove)}>
+            Delete
+          </Button>
+        )}
+        {saved.editable &&
+          (isAsked ? (
+            <Button onClick={() => setDeleting(undefined)}>Keep</Button>
+          ) : (
+            <Button
+              kind="quiet"
+              icon={Trash2}
+              label={`Delete ${escaped(saved.name)}`}
+              onClick={() => setDeleting(saved.name)}
+            />
+          ))}
+      </li>
+    );
+  }
+
+  return (
+    <Dialog title="Saved searches" size="wide" onClose={onClose}>
+      <form
+        className="save-search"
+        onSubmit={(event) => {
+          event.preventDefault();
+          change.mutate(save);
+        }}
+      >
+        <Input
+          label="Save the current search as"
+          placeholder="Name"
+          maxLength={NAME_LENGTH_MAX}
+          value={typed}
+          onChange={({ target }) => setTyped(target.value)}
+        />
+        <Button type="submit" kind="primary" disabled={!name || change.isPending}>
+          {replace ? "Replace" : "Save"}
+        </Button>
+      </form>
+      {failure && (
+        <Notice tone="bad">
+          {escaped(failure.message)}
+          {failure.indeterminate && " The change may have taken effect."}
+        </Notice>
+      )}
+      <Loaded query={list}>
+        {({ searches }) =>
+          searches.length ? (
+            <ol className="scrolling saved-searches">{searches.map(entry)}</ol>
+          ) : (
+            <p className="muted">
+              There are no saved searches yet. Everyone who may read a search's topics can open it.
+            </p>
+          )
+        }
+      </Loaded>
+    </Dialog>
+  );
+}

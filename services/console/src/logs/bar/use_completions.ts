@@ -1,0 +1,49 @@
+/** Fetches the field names or values for the term that the user is typing. */
+
+import { useEffect, useState } from "react";
+import { useFields } from "../fields/use_fields";
+import { completeQuery, termAt } from "../model/completion";
+import type { Spec } from "../model/spec";
+
+const VALUES_MAX = 200;
+const TYPING_PAUSE_MS = 150;
+
+/** True once `text` has not changed for a moment. */
+function useIsSettled(text: string): boolean {
+  const [settled, setSettled] = useState(text);
+  useEffect(() => {
+    const timer = setTimeout(() => setSettled(text), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [text]);
+  return settled === text;
+}
+
+/** At most one call runs, and only while the list is open. `draft` has the edited texts. */
+export function useCompletions(searchId: string, draft: Spec) {
+  const [caret, onCaret] = useState<number>();
+  const term = caret === undefined ? undefined : termAt(draft.query, caret);
+  const { field, typed = "" } = term ?? {};
+  // The unfinished query cannot select the lines.
+  const request = {
+    ...draft,
+    query: "",
+    fields: field ? [field] : [],
+    top: field ? VALUES_MAX : 0,
+  };
+  const isAsked = useIsSettled(JSON.stringify([!term, field])) && term !== undefined;
+  const frequent = useFields(searchId, request, isAsked && field !== "level", request);
+
+  const list = field && frequent.activity === "idle" ? frequent.list : undefined;
+  const hasMore = Boolean(
+    list?.provisional ||
+      list?.fields.some((found) => found.countError || found.distinctValues > found.values.length),
+  );
+  const narrow = { ...request, valueContains: typed };
+  const rare = useFields(searchId, narrow, useIsSettled(typed) && hasMore && typed !== "", narrow);
+
+  return {
+    onCaret,
+    problem: (rare.failure ?? frequent.failure)?.message,
+    complete: (text: string, at: number) => completeQuery(rare.list ?? frequent.list, text, at),
+  };
+}

@@ -1,0 +1,63 @@
+/** A count or a statistic of the hits, by any fields. */
+
+import type { FieldSummary } from "@millstream/v1/search_fields_pb";
+import { Sigma } from "lucide-react";
+import { useMemo } from "react";
+import { sentence } from "../../api/failure";
+import { escaped } from "../../text/escapes";
+import { decimal } from "../../text/numbers";
+import { Empty } from "../../ui/states";
+import type { View } from "../model/view";
+import { ScanNotices, Unfinished } from "../results/scan_states";
+import type { RunningSearch } from "../search/use_search";
+import { ChartControls } from "./chart_controls";
+import { GroupGraph } from "./group_graph";
+import { GroupTable } from "./group_table";
+import { lacksField } from "./statistics";
+import type { GroupScan } from "./use_groups";
+
+interface Props {
+  scan: GroupScan;
+  search: RunningSearch;
+  query: string;
+  view: View;
+}
+
+export function ChartTab({ fields, ...props }: Props & { fields: readonly FieldSummary[] }) {
+  return (
+    <>
+      <ChartControls search={props.search} view={props.view} fields={fields} />
+      <div className="view groups">
+        <ScanNotices scan={props.scan} search={props.search} />
+        <Result {...props} />
+      </div>
+    </>
+  );
+}
+
+function Result({ scan, search, query, view }: Props) {
+  const { responses, progress } = scan;
+  const groups = useMemo(() => responses?.flatMap(({ counts }) => counts) ?? [], [responses]);
+  const axis = responses?.[0]?.axis;
+  if (lacksField(view.statistic))
+    return <Empty icon={Sigma} title="Choose the field of the statistic" />;
+  if (scan.activity !== "idle" || !axis) return <Unfinished scan={scan} />;
+
+  const error = Math.max(0, ...groups.map(({ statistics }) => statistics[0]?.relativeError ?? 0));
+  const cut = progress?.cut?.message;
+  const certainty = view.statistic.startsWith("distinct") ? " in 99 of 100 cases" : "";
+  const remarks = [
+    cut && !progress.warnings.includes(cut) && escaped(sentence(cut)),
+    error && `Values are approximate, within ${decimal(100 * error)}%${certainty}.`,
+  ].filter(Boolean);
+  return (
+    <>
+      {remarks.length > 0 && <p role="note">{remarks.join(" ")}</p>}
+      {view.asTable ? (
+        <GroupTable groups={groups} query={query} view={view} />
+      ) : (
+        <GroupGraph groups={groups} axis={axis} search={search} query={query} view={view} />
+      )}
+    </>
+  );
+}

@@ -1,0 +1,75 @@
+/** The figure of each group over the whole time range. */
+
+import type { SearchCount } from "@millstream/v1/search_service_pb";
+import { escaped } from "../../text/escapes";
+import { count, decimal, percent } from "../../text/numbers";
+import { Meter } from "../../ui/layout";
+import { type Column, Table } from "../../ui/table";
+import type { View } from "../model/view";
+import { linesHref } from "../navigation";
+import { exclusionColumn } from "../results/exclusion";
+import { figureOf, valueName } from "./series";
+
+interface Props {
+  groups: readonly SearchCount[];
+  query: string;
+  view: View;
+}
+
+function statisticCell({ statistics: [statistic] }: SearchCount): string {
+  if (statistic?.largeInteger) return count(BigInt(statistic.largeInteger));
+  return `${statistic?.relativeError ? "≈ " : ""}${decimal(statistic?.value)}`;
+}
+
+export function GroupTable({ groups, query, view: { groupBy, statistic } }: Props) {
+  const size = (group: SearchCount) => Math.abs(figureOf(group) ?? 0);
+  const largest = Math.max(...groups.map(size));
+  const columns: Column<SearchCount>[] = (groupBy.length ? groupBy : ["Group"]).map(
+    (name, index) => ({
+      title: escaped(name),
+      sortKey: ({ values }) => values[index],
+      cell({ values, condition }) {
+        const text = <code>{valueName(values[index] ?? "All lines")}</code>;
+        return index ? text : <a href={linesHref(query, condition)}>{text}</a>;
+      },
+    }),
+  );
+  columns.push({
+    title: "Bar",
+    untitled: true,
+    minor: true,
+    cell: (group) => <Meter fraction={size(group) / largest} />,
+  });
+  if (statistic) {
+    columns.push({
+      title: escaped(statistic),
+      numeric: true,
+      sortKey: (group) => figureOf(group) ?? -Number.MAX_VALUE,
+      cell: (group) => <b>{statisticCell(group)}</b>,
+    });
+  }
+  columns.push(
+    {
+      title: "Lines",
+      numeric: true,
+      sortKey: (group) => group.count,
+      cell: (group) => count(group.count),
+    },
+    {
+      title: "Share",
+      numeric: true,
+      minor: true,
+      cell: (group) => percent(Number(group.count) / Number(group.bucketTotal)),
+    },
+    exclusionColumn("group"),
+  );
+  return (
+    <Table
+      name="groups"
+      columns={columns}
+      rows={groups}
+      rowKey={({ condition }) => condition}
+      empty="No lines were counted."
+    />
+  );
+}

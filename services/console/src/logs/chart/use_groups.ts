@@ -1,0 +1,35 @@
+/** Asks the cluster for the counts or the statistic of a chart. */
+
+import { search as call } from "../../api/clients";
+import { HOUR_MS } from "../../text/times";
+import { axisOf } from "../model/buckets";
+import type { View } from "../model/view";
+import { findOldest } from "../search/reading";
+import { useScan } from "../search/scan";
+import type { RunningSearch } from "../search/use_search";
+
+const BUCKETS_MAX = 72;
+
+export function useGroups(search: RunningSearch, view: View, wanted: boolean) {
+  const { statistic, groupBy, top, asTable } = view;
+  return useScan(search.id, [statistic, groupBy, top, asTable], wanted, async function* (options) {
+    const spec = search.pinned();
+    const { fromMs, toMs } = search.period;
+    const oldestMs = fromMs ?? (await findOldest(spec.topics)) ?? toMs - HOUR_MS;
+    const axis = axisOf(Math.min(oldestMs, toMs - 1), toMs, BUCKETS_MAX);
+    const count = {
+      fields: groupBy,
+      statistics: statistic ? [statistic] : [],
+      ...(groupBy.length ? { top, topBy: statistic } : {}),
+      ...(asTable ? {} : { intervalMs: BigInt(axis.intervalMs), originMs: BigInt(axis.originMs) }),
+    };
+    for await (const { counts, progress } of call({ ...spec, count }, options)) {
+      // During an upgrade, a load balancer may choose a broker that ignores the statistic.
+      if (!progress?.supportsStatistics)
+        throw new Error("This broker is older than the console. Reload the page.");
+      yield { counts, progress, axis };
+    }
+  });
+}
+
+export type GroupScan = ReturnType<typeof useGroups>;

@@ -1,0 +1,160 @@
+/** The hits, grouped by the templates of their messages. */
+
+import {
+  type LogPattern,
+  PatternChange,
+  type PatternSummary,
+} from "@millstream/v1/search_patterns_pb";
+import { escaped } from "../../text/escapes";
+import { compact, count, counted, duration, percent } from "../../text/numbers";
+import { clock, dateTime, day } from "../../text/times";
+import { Choice } from "../../ui/fields";
+import { Badge } from "../../ui/layout";
+import { type Column, Table } from "../../ui/table";
+import { classOf } from "../model/levels";
+import { ageMs } from "../model/spec";
+import type { View } from "../model/view";
+import { changeSearch, searchHref } from "../navigation";
+import { exclusionColumn } from "../results/exclusion";
+import { ScanNotices, Unfinished } from "../results/scan_states";
+import type { RunningSearch } from "../search/use_search";
+import { Trend } from "./trend";
+import type { PatternScan } from "./use_patterns";
+
+const PERIODS = ["1m", "5m", "15m", "30m", "1h", "6h", "1d", "7d"];
+
+function shortTime(ms: bigint): string {
+  return day(ms) === day(Date.now()) ? clock(ms) : dateTime(ms);
+}
+
+function Description({ pattern }: { pattern: LogPattern }) {
+  const { template, level, change, example } = pattern;
+  const pieces = escaped(template || "(no message)").split(/(<\*>)/);
+  return (
+    <div className="pattern">
+      <div>
+        {change === PatternChange.NEW && (
+          <Badge tone={classOf(level) === "error" ? "bad" : "accent"}>new</Badge>
+        )}
+        {change === PatternChange.RISING && (
+          <Badge tone="warning">rising ×{compact(Math.round(pattern.rise))}</Badge>
+        )}
+        <a href={searchHref({ tab: "", q: pattern.query })} title={escaped(example?.text ?? "")}>
+          {/* biome-ignore lint/suspicious/noArrayIndexKey: the pieces have no other identity. */}
+          {pieces.map((piece, index) => (index % 2 ? <var key={index}>{piece}</var> : piece))}
+        </a>
+      </div>
+      <small>
+        {level && <b className={classOf(level)}>{level} </b>}
+        {escaped([example?.service, example?.text].filter(Boolean).join(" · "))}
+      </small>
+    </div>
+  );
+}
+
+function columnsFor(summary: PatternSummary): Column<LogPattern>[] {
+  return [
+    {
+      title: "Pattern",
+      sortKey: ({ template }) => template,
+      cell: (pattern) => <Description pattern={pattern} />,
+    },
+    { title: "Trend", cell: (pattern) => <Trend pattern={pattern} summary={summary} /> },
+    {
+      title: "Lines",
+      numeric: true,
+      sortKey: (pattern) => pattern.count,
+      cell: (pattern) => (
+        <>
+          <b>
+            {summary.ungroupedLines > 0 && "≥"}
+            {count(pattern.count)}
+          </b>
+          <small>{percent(Number(pattern.count) / Number(summary.lines))}</small>
+        </>
+      ),
+    },
+    {
+      title: "First",
+      minor: true,
+      numeric: true,
+      sortKey: ({ firstMs }) => firstMs,
+      cell: ({ firstMs }) => <time>{shortTime(firstMs)}</time>,
+    },
+    {
+      title: "Last",
+      minor: true,
+      numeric: true,
+      sortKey: ({ lastMs }) => lastMs,
+      cell: ({ lastMs }) => <time>{shortTime(lastMs)}</time>,
+    },
+    exclusionColumn("pattern"),
+  ];
+}
+
+interface Props {
+  scan: PatternScan;
+  search: RunningSearch;
+  view: View;
+}
+
+export function PatternsTab({ scan, search, view }: Props) {
+  const summary = scan.activity === "idle" && scan.responses?.at(-1)?.summary;
+  const patterns = scan.responses?.flatMap((response) => response.patterns) ?? [];
+  const changed = patterns.filter(({ change }) => change);
+  const others = patterns.filter(({ change }) => !change).sort((a, b) => Number(b.count - a.count));
+  const periods = new Map([view.newSince, ...PERIODS].map((age) => [ageMs(age) ?? 0, age])).set(
+    scan.defaultMs,
+    "",
+  );
+  const lengths = [...periods.keys()].filter((ms) => ms && ms < scan.rangeMs).sort((a, b) => a - b);
+  return (
+    <>
+      <div className="view-bar">
+        <Choice
+          label="Patterns to show"
+          options={{ all: "All", new: "New and rising" }}
+          value={view.onlyNew ? "new" : "all"}
+          onChange={(only) => changeSearch({ only: only === "new" ? only : "" })}
+        />
+        <select
+          aria-label="Period in which patterns are new"
+          value={scan.recentMs}
+          title="The end of the time range is compared with the time before it"
+          onChange={({ target }) => changeSearch({ new: periods.get(Number(target.value)) })}
+        >
+          {lengths.map((ms) => (
+            <option key={ms} value={ms}>
+              New: last {duration(ms)}
+            </option>
+          ))}
+        </select>
+        {summary && (
+          <span className="muted minor last">
+            {summary.omittedPatterns > 0 && `${count(patterns.length)} of `}
+            {counted(patterns.length + summary.omittedPatterns, "pattern")}, {count(changed.length)}{" "}
+            new or rising
+          </span>
+        )}
+      </div>
+      <div className="view patterns">
+        <ScanNotices scan={scan} search={search} />
+        {summary ? (
+          <Table
+            name="patterns"
+            columns={columnsFor(summary)}
+            rows={view.onlyNew ? changed : [...changed, ...others]}
+            rowKey={({ query }) => query}
+            empty={
+              view.onlyNew
+                ? `No pattern appeared or rose sharply in the last ${duration(scan.recentMs)} of the time range.`
+                : "No patterns were found."
+            }
+          />
+        ) : (
+          <Unfinished scan={scan} />
+        )}
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,24 @@
+/** Asks the cluster for the patterns of the hits, and for their recent changes. */
+
+import { listPatterns } from "../../api/clients";
+import { HOUR_MS, iso } from "../../text/times";
+import { ageMs } from "../model/spec";
+import type { View } from "../model/view";
+import { useScan } from "../search/scan";
+import type { RunningSearch } from "../search/use_search";
+
+export function usePatterns(search: RunningSearch, view: View, wanted: boolean) {
+  const { fromMs = -Infinity, toMs } = search.period;
+  const rangeMs = toMs - fromMs;
+  const defaultMs = rangeMs === Infinity ? HOUR_MS : Math.floor(rangeMs / 2);
+  const chosenMs = ageMs(view.newSince);
+  // After a zoom, the chosen period may leave nothing to compare with.
+  const recentMs = chosenMs && chosenMs < rangeMs ? chosenMs : defaultMs;
+  const newSince = recentMs > 0 ? iso(toMs - recentMs) : "";
+  const scan = useScan(search.id, recentMs, wanted, (options) =>
+    listPatterns({ ...search.pinned(), newSince, includeUnchanged: true }, options),
+  );
+  return { ...scan, rangeMs, defaultMs, recentMs, newSince };
+}
+
+export type PatternScan = ReturnType<typeof usePatterns>;

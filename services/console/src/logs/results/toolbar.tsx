@@ -1,0 +1,128 @@
+/** The tabs of the results, and the actions on a search. */
+
+import {
+  ArrowUpNarrowWide,
+  BellPlus,
+  Download,
+  Ellipsis,
+  Link,
+  PanelLeft,
+  Terminal,
+  WrapText,
+} from "lucide-react";
+import { useState } from "react";
+import { RuleDialog } from "../../alerts/rule/rule_dialog";
+import { absolute, hrefWith, navigate } from "../../route";
+import { Button } from "../../ui/button";
+import { copy } from "../../ui/export";
+import { periodParams, type Spec } from "../model/spec";
+import { TABS, type View } from "../model/view";
+import { changeSearch } from "../navigation";
+import type { RunningSearch } from "../search/use_search";
+import { DownloadDialog } from "./download_dialog";
+
+interface Props {
+  spec: Spec;
+  view: View;
+  isLive: boolean;
+  search: RunningSearch;
+  /** The command that prints what the tab shows. */
+  command: string;
+  showsFields: boolean;
+  onToggleFields: () => void;
+}
+
+export function Toolbar({ spec, view, isLive, search, command, ...props }: Props) {
+  const { hits, period } = search;
+  const [dialog, setDialog] = useState<"download" | "rule">();
+  const [showsActions, setShowsActions] = useState(false);
+  const close = () => setDialog(undefined);
+  // A relative range would show other lines by the time that someone follows the link.
+  const pinned =
+    isLive || period.fromMs === undefined ? {} : periodParams(period.fromMs, period.toMs);
+  const watched = {
+    topics: spec.topics,
+    query: spec.query,
+    newPatterns: view.tab === "patterns",
+    ...(view.tab === "chart" ? { statistic: view.statistic, groupBy: view.groupBy } : {}),
+  };
+  return (
+    <div className="toolbar">
+      <Button
+        kind="quiet"
+        icon={PanelLeft}
+        label={`${props.showsFields ? "Hide" : "Show"} the fields`}
+        data-shortcut="f"
+        onClick={props.onToggleFields}
+      />
+      <nav className="tabs" aria-label="Views">
+        {Object.entries(TABS).map(([tab, title]) => (
+          <a
+            key={tab}
+            href={hrefWith(tab === "lines" ? { tab: "" } : { tab, live: "" })}
+            aria-current={tab === view.tab ? "page" : undefined}
+          >
+            {title}
+          </a>
+        ))}
+      </nav>
+      <Button
+        kind="quiet"
+        className="more"
+        icon={Ellipsis}
+        label="More actions"
+        aria-expanded={showsActions}
+        onClick={() => setShowsActions(!showsActions)}
+      />
+      <div className="actions">
+        {view.tab === "lines" && (
+          <>
+            <Button
+              kind="quiet"
+              icon={WrapText}
+              aria-pressed={view.wraps}
+              data-shortcut="w"
+              onClick={() => navigate(hrefWith({ wrap: view.wraps ? "" : "1" }))}
+            >
+              Wrap
+            </Button>
+            <Button
+              kind="quiet"
+              icon={ArrowUpNarrowWide}
+              aria-pressed={view.oldestFirst}
+              onClick={() => changeSearch({ order: view.oldestFirst ? "" : "oldest", live: "" })}
+            >
+              Oldest first
+            </Button>
+          </>
+        )}
+        <Button kind="quiet" icon={BellPlus} onClick={() => setDialog("rule")}>
+          Create an alert
+        </Button>
+        <Button
+          kind="quiet"
+          icon={Link}
+          label="Copy link"
+          onClick={() => copy(absolute(hrefWith(pinned)), "the link")}
+        />
+        <Button
+          kind="quiet"
+          icon={Terminal}
+          label="Copy as command"
+          onClick={() => copy(command, "the command")}
+        />
+        <Button
+          kind="quiet"
+          icon={Download}
+          label="Download"
+          disabled={!hits.lines.length}
+          onClick={() => setDialog("download")}
+        />
+      </div>
+      {dialog === "rule" && <RuleDialog search={watched} onClose={close} />}
+      {dialog === "download" && (
+        <DownloadDialog spec={spec} sinceMs={period.fromMs} onClose={close} />
+      )}
+    </div>
+  );
+}

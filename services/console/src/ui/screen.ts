@@ -1,0 +1,15 @@
+/** The width of the window, for the layouts that a style sheet cannot switch alone. */
+
+import { useSyncExternalStore } from "react";
+
+/** The style sheets use the same limit. */
+export const PHONE_WIDTH = 760;
+
+function onResize(listener: () => void): () => void {
+  addEventListener("resize", listener);
+  return () => removeEventListener("resize", listener);
+}
+
+export function useIsNarrow(widthMax: number): boolean {
+  return useSyncExternalStore(onResize, () => matchMedia(`(max-width: ${widthMax}px)`).matches);
+}
