@@ -16,5 +16,5 @@ def cut_message(cut: SearchCut, scored_by: str, *, is_forced: bool) -> str:
             f"{cut.omitted_max:,.15g}."
         )
     if is_forced or not cut.ranking_is_exact:
-        text += " The figures shown are complete. Narrow the query or the time range to avoid this."
+        text += " This does not affect the figures shown. To avoid it, narrow the search."
     return text
