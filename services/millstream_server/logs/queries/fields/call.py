@@ -33,16 +33,22 @@ async def list_fields(
         newest_first=request.provisional,
         count=pb.SearchCounting(),
     )
-    totals, listed_lines, progress = FieldTotals(request), 0, pb.SearchProgress()
-    async with aclosing(searches.search(search, caller, totals)) as responses:
-        async for response in responses:
-            progress = response.progress
-            has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
-            if request.provisional and has_grown and progress.bytes_remaining:
-                listed_lines = totals.total_lines
-                yield await _with_list(totals, progress, provisional=True)
-            else:
-                yield pb.ListFieldsResponse(progress=progress)
+    listed_lines, progress = 0, pb.SearchProgress()
+    for with_prefixes in (False, True):
+        totals = FieldTotals(request, with_prefixes=with_prefixes)
+        async with aclosing(searches.search(search, caller, totals)) as responses:
+            async for response in responses:
+                if totals.needs_prefixes:
+                    break
+                progress = response.progress
+                has_grown = totals.total_lines > listed_lines * _PROVISIONAL_GROWTH
+                if request.provisional and has_grown and progress.bytes_remaining:
+                    listed_lines = totals.total_lines
+                    yield await _with_list(totals, progress, provisional=True)
+                else:
+                    yield pb.ListFieldsResponse(progress=progress)
+        if not totals.needs_prefixes:
+            break
     yield await _with_list(totals, progress, provisional=False)
 
 

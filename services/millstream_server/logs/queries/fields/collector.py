@@ -66,6 +66,7 @@ class FieldCollector:
     def __init__(self, request: pb.SearchSpanRequest) -> None:
         self._topic = request.topic
         self._asked = request.list_fields
+        self._with_prefixes = request.list_prefixed_fields
         self._records: list[Fields] = []
         self._lines: dict[int, Line] = {}
         self._size_bytes = 0
@@ -115,7 +116,9 @@ class FieldCollector:
     def _count_block(self) -> None:
         if not self._records:
             return
-        records = Records(self._topic, self._records, self._lines)
+        records = Records(
+            self._topic, self._records, self._lines, with_prefixes=self._with_prefixes
+        )
         self._records, self._lines, self._size_bytes = [], {}, 0
         self._total_lines += len(records.rows)
         self._unnamed_lines += 0 if self._asked.fields else len(records.unnamed)

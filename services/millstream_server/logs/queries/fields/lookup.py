@@ -11,7 +11,7 @@ from itertools import chain, repeat
 from types import NoneType
 from typing import Any
 
-from millstream_server.logs.line.fields import NESTED, ZERO_IDS, Field, as_text
+from millstream_server.logs.line.fields import ZERO_IDS, Field, as_text
 from millstream_server.logs.line.formats.json_object import Number
 from millstream_server.logs.line.formats.stack_traces import STACK_KEY
 from millstream_server.logs.line.formats.table import ALIASES
@@ -32,8 +32,6 @@ from millstream_server.logs.queries.language.values import digest
 
 _EXCEPTION = "exception"
 _STANDARD_NAMES = {alias: name for name, aliases in ALIASES.items() for alias in aliases}
-# Members are named without these prefixes, which a query also accepts.
-_PREFIXES = tuple(f"{key}." for key in (*NESTED, MESSAGE))
 _TYPES = {str: "string", int: "number", Number: "number", bool: "boolean", NoneType: "null"}
 _field = lru_cache(maxsize=1024)(Field)
 
@@ -94,20 +92,19 @@ class Found:
     def _level_inputs(self) -> Iterator[Member]:
         """Yield the members that give a line a level without naming it."""
         yield from self._members(CODED_LEVELS.keys() - {LEVEL.name})
-        for member in self._members(DEFAULT_LEVEL_KEYS):
-            if member.kind is str:
-                yield member._replace(values=list(map(bool, member.values)))
-            else:
-                yield member
+        names = [
+            name for name in self._records.members if name.partition(".")[0] in DEFAULT_LEVEL_KEYS
+        ]
+        for member in self._members(names):
+            is_text = member.kind is str
+            yield member._replace(values=list(map(bool, member.values))) if is_text else member
 
     def _special_rows(self, members: list[Member]) -> set[int]:
         """Return the rows whose values do not follow from their members."""
         records, name = self._records, self._field.name
-        if name.startswith(_PREFIXES) and not members:
-            return set(records.rows)
         rows: set[int] = set()
         for member in members:
-            if member.within or member.name == STACK_KEY != name:
+            if member.within or member.part.is_uncertain or member.name == STACK_KEY != name:
                 rows.update(member.rows)
         if name in (MESSAGE, LEVEL.name):
             rows |= records.parsed

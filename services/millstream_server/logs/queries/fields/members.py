@@ -10,6 +10,8 @@ from millstream_server.logs.line.fields import NESTED, as_text
 from millstream_server.logs.line.layers import MESSAGE
 
 NAME_LENGTH_MAX = 200
+#: Members are named without these prefixes, which a query also accepts.
+PREFIXES = tuple(f"{key}." for key in (*NESTED, MESSAGE))
 
 
 class Part(NamedTuple):
@@ -21,6 +23,8 @@ class Part(NamedTuple):
     has_types: bool = False
     #: These names, and the names within them, only repeat other fields.
     duplicates: tuple[str, ...] = ()
+    #: Its values count only if no other part has the name, even as an object.
+    is_uncertain: bool = False
 
 
 class Member(NamedTuple):

@@ -17,7 +17,7 @@ TOPIC = "@topic"
 _RESERVED = ("", TOPIC, "@pattern")
 _HEADERS_PREFIX = "headers."
 _PLAIN = Part("plain", has_types=True)
-_PAIRS, _READINGS = Part("pairs"), Part("readings")
+_PAIRS, _READINGS = Part("pairs"), Part("readings", is_uncertain=True)
 _KEY, _HEADERS = Part("key"), Part("headers")
 _PREFIXED_HEADERS = Part("headers", duplicates=("headers",))
 
@@ -26,9 +26,15 @@ class Records:
     """Some records of a topic. A *row* is the index of one of them."""
 
     def __init__(
-        self, topic: str, records: Sequence[kafka_records.Fields], lines: dict[int, Line]
+        self,
+        topic: str,
+        records: Sequence[kafka_records.Fields],
+        lines: dict[int, Line],
+        *,
+        with_prefixes: bool,
     ) -> None:
-        """``lines`` has the rows that are already parsed."""
+        """``lines`` has the rows that are already parsed. ``with_prefixes`` adds names such as
+        ``attributes.user`` as duplicates."""
         self._topic = topic
         self._records = records
         self._lines = lines
@@ -39,7 +45,8 @@ class Records:
         #: The rows with fields that no query can name.
         self.unnamed = {row for row in self.parsed if self.line(row).is_too_deep}
         self.members: dict[str, list[Member]] = defaultdict(list)
-        for member in (*members_of(_PLAIN, plain, objects), *self._others(), *self._headers()):
+        members = [*members_of(_PLAIN, plain, objects), *self._others()]
+        for member in (*members, *_prefixed(members if with_prefixes else []), *self._headers()):
             if member.name in self.members or _is_usable(member.name):
                 self.members[member.name].append(member)
             else:
@@ -85,6 +92,12 @@ class Records:
             else:
                 yield member
                 yield prefixed._replace(part=_PREFIXED_HEADERS)
+
+
+def _prefixed(members: list[Member]) -> Iterator[Member]:
+    for member in members:
+        if (name := ".".join(member.path)) != member.name:
+            yield member._replace(name=name, part=member.part._replace(duplicates=(name,)))
 
 
 @cache

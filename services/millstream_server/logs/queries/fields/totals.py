@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from millstream.v1 import search_fields_pb2 as fields_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.logs.line.fields import Field
+from millstream_server.logs.queries.fields.members import PREFIXES
 from millstream_server.logs.queries.fields.pruning import (
     SPELLINGS_MAX,
     identity,
@@ -84,7 +85,12 @@ class _Field:
 class FieldTotals:
     """The ``Aggregation`` of one call of `ListFields`."""
 
-    def __init__(self, request: fields_pb.ListFieldsRequest) -> None:
+    def __init__(
+        self, request: fields_pb.ListFieldsRequest, *, with_prefixes: bool = False
+    ) -> None:
+        self._with_prefixes = with_prefixes or any(
+            name.startswith(PREFIXES) for name in request.fields
+        )
         self._asked = fields_pb.ListFieldsRequest(
             top=request.top if request.HasField("top") else _TOP_DEFAULT,
             fields=request.fields,
@@ -95,9 +101,17 @@ class FieldTotals:
         self._unnamed_lines = 0
         self.total_lines = 0
 
+    @property
+    def needs_prefixes(self) -> bool:
+        """True if the listing must start again ``with_prefixes``. A line has a key such as
+        ``extra.id``, and a query for that name also finds the ``id`` within other lines' ``extra``.
+        This is rare, and always tallying both names would be slow."""
+        return not self._with_prefixes and any(name.startswith(PREFIXES) for name in self._fields)
+
     def ask(self, request: pb.SearchSpanRequest) -> None:
         """Select the collector of fields."""
         request.list_fields.CopyFrom(self._asked)
+        request.list_prefixed_fields = self._with_prefixes
 
     def add(self, response: pb.SearchSpanResponse) -> Iterator[None]:
         """Merge the tallies of a scan, and yield between the steps."""

@@ -1,0 +1,91 @@
+"""``millstream fields``: lists the fields of log lines."""
+
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.logs.arguments import (
+    Query,
+    Since,
+    Topics,
+    Until,
+    format_of,
+    query_of,
+    time_range_of,
+    topics_of,
+)
+from millstream_server.cli.logs.screen import Screen
+
+_FORMATS = ("text", "wide", "jsonl")
+_TOP_DEFAULT = 5
+
+
+def fields(
+    invocation: Invocation,
+    topics: Topics,
+    query: Query = None,
+    since: Since = "",
+    until: Until = "",
+    field: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--field", metavar="FIELDS", help="List only these fields, separated by commas."
+        ),
+    ] = None,
+    top: Annotated[
+        int | None,
+        typer.Option(
+            "--top",
+            metavar="N",
+            help=f"List N values of each field, instead of up to {_TOP_DEFAULT}.",
+            min=0,
+            max=1000,
+        ),
+    ] = None,
+    format_: Annotated[
+        str,
+        typer.Option(
+            "--format",
+            metavar="FORMAT",
+            help="`text` (the default on a terminal), `wide` (a row for each value, with the "
+            "condition that finds it) or `jsonl` (the default in a pipe).",
+        ),
+    ] = "",
+) -> None:
+    """List the fields of log lines, and their top values.
+
+    Each field is shown with its types and its coverage, which is the share of the matching lines
+    that have it. Queries, times and exit codes are those of `millstream search`. For example:
+
+        millstream fields @logs --since 1h 'level>=error'
+        millstream fields @logs --since 1h --field path,status --top 20
+    """
+    from millstream import search_fields
+    from millstream_server.cli.logs.hints import conclude
+    from millstream_server.cli.logs.rendering import fields as rendering
+    from millstream_server.cli.logs.rendering.json_lines import json_lines
+    from millstream_server.cli.logs.session import open_session
+
+    screen = Screen(invocation.output)
+    form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
+    since_ms, until_ms = time_range_of(since, until, now_ms())
+    names = [name.strip() for names in field or () for name in names.split(",")]
+    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+        count = _TOP_DEFAULT if top is None else top
+        found = session.summary(
+            search_fields, since=since_ms, until=until_ms, top=count, fields=names
+        )
+        session.hits = found.total_lines
+        if form == "jsonl":
+            screen.write(json_lines(rendering.field_objects(found)))
+        elif found.fields:
+            if form == "wide" or names or top:
+                screen.write_rows(rendering.value_rows(found))
+            else:
+                screen.write_rows(rendering.overview(found, screen.width))
+            screen.note(rendering.footnote(found))
+        for warning in rendering.omissions(found, names):
+            screen.warn(warning)
+    conclude(session, query or ())
