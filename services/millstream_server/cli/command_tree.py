@@ -47,6 +47,7 @@ COMMANDS: Sequence[Command | Group] = (
     Command("up", "up:up", Access.LOCAL),
     Command("search", "search:search", Access.READ, error_exit_code=EXIT_ERROR),
     Command("tail", "tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
+    Command("fields", "fields:fields", Access.READ, error_exit_code=EXIT_ERROR),
     Command("patterns", "patterns:patterns", Access.READ, error_exit_code=EXIT_ERROR),
     Group(
         "alert",

@@ -90,6 +90,7 @@ def _report_usage(error: Exception, given: Sequence[str]) -> int:
     if type(error).__name__ == "NoSuchOption" and path.split()[-1] in (
         "search",
         "tail",
+        "fields",
         "patterns",
     ):
         from millstream_server.cli.logs.arguments import exclusion_advice

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from tools.benchmarks.report import Report
+from tools.benchmarks.search.fields import measure_fields
 from tools.benchmarks.search.lines import Facts, Lines, count_in
 from tools.benchmarks.search.loading import copied_to, send
 from tools.benchmarks.search.nodes import folder_bytes, new_topic, running_node, wait_for_sealing
@@ -39,6 +40,7 @@ def measure_store(megabytes: int, repeat: int, victoria_logs: str | None, report
                 server.load(plain)
             stores[_VICTORIA_LOGS] = server.ask
         _search(stores, plain, lines.facts, _TURNS_PER_RUN * repeat, report)
+        measure_fields(node.address, topic, lines, repeat, _MILLSTREAM, report)
         measure_patterns(node.address, topic, lines, repeat, _MILLSTREAM, report)
 
 
