@@ -1,0 +1,1 @@
+"""Alerts on log lines: their rules, their evaluation and their notifications."""

@@ -1,0 +1,1 @@
+"""Decides when alerts fire, resolve and notify. No I/O."""

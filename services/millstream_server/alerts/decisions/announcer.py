@@ -1,0 +1,122 @@
+"""Turns the transitions of a rule's alerts into events, and decides which of them notify."""
+
+import hashlib
+from collections.abc import Collection, Iterator
+from copy import copy
+
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.state import Alert, Event, RuleState, Status
+from millstream_server.alerts.decisions.wording import overflow_message, summary
+
+#: This many groups of a rule notify within ``ANNOUNCING_MS``. The rest share one notification.
+ANNOUNCED_MAX = 20
+ANNOUNCING_MS = 300_000
+CHANGED = "The rule was changed"
+
+
+class Announcer:
+    """A destination receives the resolution of exactly those alerts whose firing it received."""
+
+    def __init__(self, state: RuleState, events: list[Event]) -> None:
+        """The new events are appended to ``events``."""
+        self._state = state
+        self._events = events
+
+    def alerts(self) -> Iterator[Alert]:
+        """Yield the alerts of every role."""
+        yield from self._state.alerts.values()
+        yield from filter(None, (self._state.overflow, self._state.failure))
+
+    def fire(self, alerts: Collection[Alert], now_ms: int) -> None:
+        """Report new alerts, the worst first."""
+        for alert in _worst_first(alerts):
+            self._try_to_announce(alert, now_ms)
+            self._events.append(self.event(alert, "firing", now_ms))
+
+    def resolve(self, alert: Alert, now_ms: int, reason: str = "") -> None:
+        """Report the end of an alert, even during a mute."""
+        self._events.append(self.event(alert, "resolved", now_ms, reason))
+
+    def catch_up(self, now_ms: int) -> None:
+        """Announce the alerts that a mute or the limit has held back."""
+        state = self._state
+        waiting = [alert for alert in state.alerts.values() if not alert.is_announced]
+        if now_ms >= state.rule.muted_until_ms:
+            # The groups of an overflow wait until all of them fit, or they would page for hours.
+            fits = state.overflow is None or len(waiting) <= self._allowance(now_ms)
+            for alert in (*filter(None, [state.failure]), *(_worst_first(waiting) if fits else ())):
+                if not alert.is_announced and self._try_to_announce(alert, now_ms):
+                    self._events.append(self.event(alert, "firing", now_ms))
+            waiting = [alert for alert in waiting if not alert.is_announced]
+            if waiting and state.overflow is None:
+                state.overflow = _overflow(state.rule, _worst_first(waiting), now_ms)
+                self.fire([state.overflow], now_ms)
+        if state.overflow is not None and not waiting:
+            state.overflow.count = 0
+            self.resolve(state.overflow, now_ms)
+            state.overflow = None
+
+    def readdress(self, rule: Rule) -> None:
+        """Replace the rule, and move its alerts to the new destinations. To Alertmanager, an alert
+        with other labels is another alert."""
+        state, old = self._state, self._state.rule
+        kept = set(old.destinations) & set(rule.destinations) if old.labels == rule.labels else ()
+        self._notify_all("resolved", kept, rule.updated_ms, CHANGED)
+        state.rule = rule
+        if (old.labels, old.destinations) != (rule.labels, rule.destinations):
+            state.revision_ms = rule.updated_ms
+        self._notify_all("firing", kept, rule.updated_ms)
+
+    def event(self, alert: Alert, status: Status, now_ms: int, reason: str = "") -> Event:
+        """Return the event for a transition. Its id is the same on every broker."""
+        state, rule = self._state, self._state.rule
+        identity = rule.rule_id, state.revision_ms, alert.role, alert.labels, alert.since_ms, status
+        return Event(
+            id=hashlib.sha256(ascii(identity).encode()).hexdigest()[:32],
+            rule=rule,
+            alert=copy(alert),
+            status=status,
+            time_ms=max(now_ms, alert.since_ms),
+            message=reason or summary(rule, alert, status),
+            is_muted=now_ms < rule.muted_until_ms,
+            destinations=rule.destinations if alert.is_announced else (),
+        )
+
+    def _notify_all(
+        self, status: Status, skipped: Collection[str], now_ms: int, reason: str = ""
+    ) -> None:
+        names = tuple(name for name in self._state.rule.destinations if name not in skipped)
+        for alert in self.alerts():
+            if names and alert.is_announced:
+                event = self.event(alert, status, now_ms, reason)
+                event.destinations, event.needs_history = names, False
+                self._events.append(event)
+
+    def _try_to_announce(self, alert: Alert, now_ms: int) -> bool:
+        if now_ms < self._state.rule.muted_until_ms:
+            return False
+        if alert.labels:
+            if not self._allowance(now_ms):
+                return False
+            self._state.announced_ms.append(now_ms)
+        alert.is_announced = True
+        return True
+
+    def _allowance(self, now_ms: int) -> int:
+        state, oldest_ms = self._state, now_ms - ANNOUNCING_MS
+        state.announced_ms = [time_ms for time_ms in state.announced_ms if time_ms > oldest_ms]
+        return ANNOUNCED_MAX - len(state.announced_ms)
+
+
+def _overflow(rule: Rule, alerts: list[Alert], now_ms: int) -> Alert:
+    return Alert(
+        role="overflow",
+        since_ms=now_ms,
+        count=sum(alert.count for alert in alerts),
+        samples=alerts[0].samples,
+        message=overflow_message(rule, alerts),
+    )
+
+
+def _worst_first(alerts: Collection[Alert]) -> list[Alert]:
+    return sorted(alerts, key=lambda alert: (-(alert.value or 0), alert.labels))

@@ -1,0 +1,69 @@
+"""The interface of the three kinds of rule."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Generator, Sequence
+from typing import Protocol
+
+from msgspec import Struct
+
+from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, Window
+
+#: The limit on the groups in a rule's state, which is stored as one record.
+GROUPS_MAX = 5_000
+
+
+class Values(Protocol):
+    """The values of a rule over time. ``Series`` implements this."""
+
+    def window(self, end_ms: int) -> Window:
+        """Return the window that ends at this time."""
+
+    def lookback(self, end_ms: int) -> Window:
+        """Return the window together with the baseline before it."""
+
+    def newest_lines(self, window: Window, key: Key) -> list[LineRef]:
+        """Return the positions of a group's newest lines."""
+
+
+class Verdict(Struct):
+    """The outcome of one window."""
+
+    fired: dict[Key, Alert] = {}
+    #: Each group that resolves, with its entry for ``RuleState.covered_ms``.
+    resolved: dict[Key, int] = {}
+    #: The value of the worst group.
+    value: float | None = None
+    #: True if the state must be stored even without a transition.
+    has_changed: bool = False
+    has_too_many_groups: bool = False
+
+
+class Condition(ABC):
+    """Judges the windows of one rule, in the order of their ends."""
+
+    def __init__(self, state: RuleState, step_ms: int) -> None:
+        self._state = state
+        self._step_ms = step_ms
+
+    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+        """Read the baseline if that is still necessary, and return the gaps that prevent it."""
+        yield from ()
+        return ()
+
+    @abstractmethod
+    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
+        """Judge a window, which may be incomplete. ``earlier`` has the decided windows that late
+        lines may have changed, oldest first."""
+
+
+def alert_for(values: Values, window: Window, key: Key, labels: tuple[str, ...]) -> Alert:
+    """Return an alert that begins with a window in which its group has lines."""
+    group = window.groups[key]
+    return Alert(
+        since_ms=window.end_ms,
+        labels=labels,
+        count=group.count,
+        value=group.value,
+        samples=tuple(values.newest_lines(window, key)),
+    )

@@ -1,0 +1,218 @@
+"""The state machine of one rule. Live ticks, replays and backtests all run it."""
+
+from collections.abc import Container, Generator, Iterable, Iterator, Sequence
+from itertools import islice
+
+from msgspec.structs import replace
+
+from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
+from millstream_server.alerts.decisions.condition import GROUPS_MAX, Condition, Values
+from millstream_server.alerts.decisions.coverage import covered_topics
+from millstream_server.alerts.decisions.new_pattern import NewPattern
+from millstream_server.alerts.decisions.rule import LATE_MS, Rule
+from millstream_server.alerts.decisions.silence import Silence, note_outage
+from millstream_server.alerts.decisions.state import Alert, Event, RuleState
+from millstream_server.alerts.decisions.threshold import Threshold
+from millstream_server.logs.queries.standing.model import Gap, Window
+from millstream_server.runtime.text.time_formats import format_duration
+
+#: A longer interruption is replayed only in part.
+REPLAY_MS = 3_600_000
+#: How long a failover may take. A longer interruption is an outage.
+FAILOVER_MS = 10_000
+
+_CONDITIONS: dict[str, type[Condition]] = {
+    "threshold": Threshold,
+    "silence": Silence,
+    "new_pattern": NewPattern,
+}
+# The lines behind these gaps are expected to appear, so their windows are decided later.
+_TEMPORARY = frozenset({"loading", "behind", "unavailable", "transaction"})
+# How long a gap may last before the rule fails. Other kinds fail it at once.
+_PATIENCE_MS = {
+    "loading": 300_000,
+    "behind": 60_000,
+    "transaction": 90_000,
+    "unavailable": 30_000,
+    "no_topic": 30_000,
+}
+_TOO_MANY = Gap("cut", f"it has more than {GROUPS_MAX:,} groups; narrow its query or its fields")
+
+
+def initial_state(rule: Rule) -> RuleState:
+    """Return the state of a new rule."""
+    time_ms = rule.updated_ms
+    return RuleState(
+        rule=rule,
+        evaluated_ms=time_ms,
+        floor_ms=time_ms,
+        revision_ms=time_ms,
+        quiet_since_ms=time_ms,
+    )
+
+
+class RuleMachine:
+    """Its generators yield wherever the state is consistent, so that other work can run. The caller
+    must abandon a generator before it calls ``edit`` or ``retire``."""
+
+    def __init__(self, state: RuleState, interval_ms: int) -> None:
+        self._interval_ms = interval_ms
+        #: The caller removes the events and resets the flag when it stores the state.
+        self.events: list[Event] = []
+        self.has_changed = False
+        self._begin(state)
+
+    def _begin(self, state: RuleState) -> None:
+        self.state = state
+        self.announcer = Announcer(state, self.events)
+        self.step_ms = state.rule.step_ms(self._interval_ms)
+        self._condition = _CONDITIONS[state.rule.kind](state, self.step_ms)
+        #: The value of the worst group, and whether this machine has decided a window yet.
+        self.value: float | None = None
+        self.has_decided = False
+        #: The reason why the newest window is incomplete.
+        self.gap: Gap | None = None
+        self._gap_since_ms = 0
+        self._lost_topic: Gap | None = None
+
+    @property
+    def oldest_end_ms(self) -> int:
+        """The end of the oldest window that ``advance`` looks at."""
+        return self._aligned(self.state.evaluated_ms - LATE_MS)
+
+    def edit(self, rule: Rule) -> None:
+        """Continue with a changed or muted rule."""
+        state, old = self.state, self.state.rule
+        self.has_changed = True
+        if rule.subject != old.subject:
+            self.retire(CHANGED, rule.updated_ms)
+            self._begin(initial_state(rule))
+            return
+        self.announcer.readdress(rule)
+        if rule.updated_ms != old.updated_ms:
+            state.topics = {}
+        if (rule.above, rule.standing_query(1)) != (old.above, old.standing_query(1)):
+            state.floor_ms = state.evaluated_ms
+            self._begin(state)
+
+    def retire(self, reason: str, now_ms: int) -> None:
+        """Resolve all alerts, before the state is discarded."""
+        for alert in self.announcer.alerts():
+            self.announcer.resolve(alert, now_ms, reason)
+
+    def check_topics(self, readable: Iterable[str], existing: Container[str], now_ms: int) -> None:
+        """Take note of the topics that the rule selects and that its owner may read."""
+        topics, self._lost_topic = covered_topics(self.state, readable, existing, now_ms)
+        self.has_changed |= topics != self.state.topics
+        self.state.topics = topics
+
+    def resume(self, now_ms: int, up_since_ms: int) -> None:
+        """Account for an interruption, before a live tick. ``up_since_ms`` is the time since which
+        this broker has been working without one."""
+        state = self.state
+        behind_ms = now_ms - state.evaluated_ms
+        is_late = behind_ms > 2 * self._interval_ms + FAILOVER_MS
+        if state.rule.kind == "silence" and (is_late or state.evaluated_ms < up_since_ms):
+            note_outage(state, state.evaluated_ms, now_ms if is_late else up_since_ms)
+            self.has_changed = True
+        if behind_ms <= REPLAY_MS:
+            return
+        if state.failure is None:  # Only the history reports this, because it is over.
+            message = f"no broker evaluated it for {format_duration(behind_ms)}"
+            skipped = Alert(role="failure", since_ms=state.evaluated_ms, message=message)
+            self.events.append(self.announcer.event(skipped, "firing", state.evaluated_ms))
+            self.announcer.resolve(skipped, now_ms)
+        state.evaluated_ms = now_ms - REPLAY_MS
+
+    def advance(self, values: Values, now_ms: int) -> Iterator[None]:
+        """Decide the windows that have ended by ``now_ms``."""
+        state, step_ms = self.state, self.step_ms
+        ends = range(self._aligned(state.evaluated_ms) + step_ms, now_ms + 1, step_ms)
+        if not ends:
+            if state.evaluated_ms > now_ms + FAILOVER_MS:
+                self.note_gap(Gap("behind", "the broker's clock is behind its last window"), now_ms)
+            return
+        earlier = yield from self._windows(values, self.oldest_end_ms, ends[0])
+        gaps: Sequence[Gap] = ()
+        for end_ms in ends:
+            gaps = unprepared = yield from self._condition.prepare(values, end_ms)
+            if not unprepared:
+                window = self._window(values, end_ms)
+                gaps = window.gaps
+            if any(gap.kind in _TEMPORARY for gap in gaps):
+                if not unprepared:
+                    yield from self._look_ahead(values, ends[-1], gaps)
+                break
+            if not unprepared:
+                gaps = (*gaps, *self._decide(values, window, earlier))
+                earlier, self.has_decided = [], True
+            state.evaluated_ms = end_ms
+            yield
+        self.note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
+
+    def note_gap(self, gap: Gap | None, now_ms: int) -> None:
+        """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
+        state = self.state
+        if self.gap is None:
+            self._gap_since_ms = now_ms
+        self.gap = gap
+        if gap is None and state.failure is not None:
+            self.announcer.resolve(state.failure, now_ms)
+            state.failure, state.quiet_since_ms = None, now_ms
+        elif gap is not None and now_ms - self._gap_since_ms >= _patience_ms(gap):
+            if state.failure is None:
+                state.failure = Alert(role="failure", since_ms=now_ms, message=gap.message)
+                self.announcer.fire([state.failure], now_ms)
+            state.failure.message = gap.message
+        self.announcer.catch_up(now_ms)
+
+    def _look_ahead(self, values: Values, end_ms: int, gaps: Sequence[Gap]) -> Iterator[None]:
+        """Let the lines that are available fire, while older windows wait for the other lines."""
+        if self.state.rule.kind == "silence" or any(gap.kind == "loading" for gap in gaps):
+            return
+        earlier = yield from self._windows(values, self._aligned(end_ms - LATE_MS), end_ms)
+        self._decide(values, replace(values.window(end_ms), gaps=tuple(gaps)), earlier)
+
+    def _decide(self, values: Values, window: Window, earlier: Sequence[Window]) -> list[Gap]:
+        state, end_ms = self.state, window.end_ms
+        verdict = self._condition.judge(values, window, earlier)
+        for key in verdict.resolved:
+            self.announcer.resolve(state.alerts.pop(key), end_ms)
+            state.quiet_since_ms = end_ms
+        oldest_ms = self.oldest_end_ms - self.step_ms
+        recent = {key: time_ms for key, time_ms in state.covered_ms.items() if time_ms >= oldest_ms}
+        state.covered_ms = recent | verdict.resolved
+        fired = dict(islice(verdict.fired.items(), GROUPS_MAX - len(state.alerts)))
+        state.alerts.update(fired)
+        self.announcer.fire(fired.values(), end_ms)
+        self.announcer.catch_up(end_ms)
+        self.value = verdict.value
+        self.has_changed |= verdict.has_changed
+        if not state.has_matched and any(
+            group.value is not None and all(group.labels[: len(state.rule.group_by)])
+            for group in window.groups.values()
+        ):
+            state.has_matched = self.has_changed = True
+        return [_TOO_MANY] if verdict.has_too_many_groups or len(fired) < len(verdict.fired) else []
+
+    def _windows(
+        self, values: Values, first_ms: int, stop_ms: int
+    ) -> Generator[None, None, list[Window]]:
+        windows = []
+        for end_ms in range(first_ms, stop_ms, self.step_ms):
+            windows.append(self._window(values, end_ms))
+            yield
+        return windows
+
+    def _window(self, values: Values, end_ms: int) -> Window:
+        window = values.window(end_ms)
+        if self._lost_topic is None:
+            return window
+        return replace(window, gaps=(self._lost_topic, *window.gaps))
+
+    def _aligned(self, time_ms: int) -> int:
+        return time_ms - time_ms % self.step_ms
+
+
+def _patience_ms(gap: Gap) -> int:
+    return _PATIENCE_MS.get(gap.kind, 0)

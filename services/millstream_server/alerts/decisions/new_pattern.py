@@ -1,0 +1,89 @@
+"""Fires for a pattern that the baseline lacks, for as long as it keeps occurring.
+
+The known patterns are not stored. Each evaluator computes them from the lines of the baseline.
+"""
+
+from collections.abc import Generator, Sequence
+
+from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
+from millstream_server.alerts.decisions.rule import LATE_MS
+from millstream_server.alerts.decisions.state import RuleState
+from millstream_server.logs.patterns.novelty import pattern_id, recognize
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.logs.queries.standing.model import Gap, Group, Key, Window
+
+# Known patterns expire in this many steps for each length of the baseline.
+_EXPIRIES = 24
+
+
+def signature_in(group: Group) -> Signature:
+    """Return the signature of a group of a rule for new patterns."""
+    return Signature(*group.labels[-2:])
+
+
+class NewPattern(Condition):
+    """See ``Condition``."""
+
+    def __init__(self, state: RuleState, step_ms: int) -> None:
+        super().__init__(state, step_ms)
+        self._seen: set[Key] = set()
+        self._marks: set[int] = set()
+        self._prepared_ms: int | None = None
+
+    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+        """Learn the patterns of the baseline, and forget those that have left it."""
+        state, prepared_ms = self._state, self._prepared_ms
+        if prepared_ms is not None and end_ms - prepared_ms < state.rule.baseline_ms // _EXPIRIES:
+            return ()
+        baseline = values.lookback(end_ms)
+        if not baseline.is_complete:
+            is_cut = any(gap.kind == "cut" for gap in baseline.gaps)
+            return baseline.gaps if prepared_ms is None or is_cut else ()
+        known = [
+            (key, group)
+            for key, group in _by_first_line(baseline)
+            if key in self._seen or self._is_old(group)
+        ]
+        marks: set[int] = set()
+        for _, group in known:
+            marks.update(recognize(signature_in(group), marks).marks)
+            yield
+        self._seen, self._marks, self._prepared_ms = {key for key, _ in known}, marks, end_ms
+        return ()
+
+    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
+        """See ``Condition``."""
+        state, verdict = self._state, Verdict()
+        for judged in (*earlier, window):
+            if not self._seen.issuperset(judged.groups):
+                self._discover(values, judged, verdict)
+        for key, alert in state.alerts.items():
+            alert.count = alert.value = window.groups[key].count if key in window.groups else 0
+            age_ms = window.end_ms - alert.since_ms
+            is_over = not alert.count or age_ms >= state.rule.baseline_ms + state.rule.window_ms
+            if window.is_complete and age_ms > 0 and is_over:
+                verdict.resolved[key] = window.end_ms
+        verdict.value = len(state.alerts) + len(verdict.fired) - len(verdict.resolved)
+        return verdict
+
+    def _discover(self, values: Values, window: Window, verdict: Verdict) -> None:
+        state = self._state
+        for key, group in _by_first_line(window):
+            if key in self._seen:
+                continue
+            signature = signature_in(group)
+            recognition = recognize(signature, self._marks)
+            self._seen.add(key)
+            self._marks.update(recognition.marks)
+            has_fired = key in state.alerts or group.first_ms < state.covered_ms.get(key, 0)
+            if recognition.is_new and not has_fired and not self._is_old(group):
+                verdict.fired[key] = alert_for(values, window, key, (pattern_id(signature),))
+
+    def _is_old(self, group: Group) -> bool:
+        """True if a pattern precedes the rule, has been decided already, or was imported."""
+        state = self._state
+        return group.first_ms < max(state.floor_ms, state.evaluated_ms - LATE_MS - self._step_ms)
+
+
+def _by_first_line(window: Window) -> list[tuple[Key, Group]]:
+    return sorted(window.groups.items(), key=lambda item: (item[1].first_ms, item[0]))

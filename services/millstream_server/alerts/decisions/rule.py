@@ -1,0 +1,98 @@
+"""A rule as the evaluator uses and stores it."""
+
+from math import gcd
+from typing import Literal
+
+from msgspec import Struct
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_metadata.security.principals import principal_text
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.logs.queries.standing.model import StandingQuery
+
+#: A line that arrives this long after its timestamp still counts.
+LATE_MS = 60_000
+
+Kind = Literal["threshold", "silence", "new_pattern"]
+_KINDS: dict[int, Kind] = {
+    pb.ALERT_KIND_THRESHOLD: "threshold",
+    pb.ALERT_KIND_SILENCE: "silence",
+    pb.ALERT_KIND_NEW_PATTERN: "new_pattern",
+}
+_SHORT_STEP_MS = 1000
+
+
+class Rule(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """``AlertRule`` and ``AlertRuleRecord`` document the fields. The evaluator stores its own copy,
+    because it must resolve the alerts of a rule that has been changed or deleted."""
+
+    rule_id: str
+    name: str
+    kind: Kind
+    topics: tuple[str, ...]
+    window_ms: int
+    updated_ms: int
+    owner: str = ""
+    query: str = ""
+    above: float = 0.0
+    statistic: str = ""
+    group_by: tuple[str, ...] = ()
+    baseline_ms: int = 0
+    destinations: tuple[str, ...] = ()
+    labels: dict[str, str] = {}
+    description: str = ""
+    muted_until_ms: int = 0
+
+    @property
+    def subject(self) -> tuple[object, ...]:
+        """The fields that give the rule's alerts their meaning. Alerts survive other changes."""
+        return self.kind, self.topics, self.query, self.statistic, self.group_by, self.owner
+
+    def step_ms(self, interval_ms: int) -> int:
+        """Return the time between the ends of two windows. A short window gets a step that divides
+        it, so that it has its exact length, and no line falls between two windows."""
+        if self.window_ms >= LATE_MS:
+            return interval_ms
+        return max(gcd(self.window_ms, interval_ms), min(interval_ms, _SHORT_STEP_MS))
+
+    def standing_query(self, step_ms: int) -> StandingQuery:
+        """Return the query that supplies the rule's values."""
+        return StandingQuery(
+            topics=self.topics,
+            query=self.query,
+            fields=self.group_by,
+            statistic=self.statistic,
+            by_signature=self.kind == "new_pattern",
+            window_ms=self.window_ms,
+            step_ms=step_ms,
+            lookback_ms=self.baseline_ms and self.baseline_ms + self.window_ms,
+        )
+
+    def narrowed(self, condition: str) -> str:
+        """Return the rule's query with a further condition."""
+        if self.query.strip() and condition:
+            return f"({self.query}) {condition}"
+        return condition or self.query
+
+
+def rule_of(record: AlertRuleRecord) -> Rule:
+    """Convert a rule of the metadata."""
+    rule = record.rule
+    return Rule(
+        rule_id=record.rule_id,
+        name=rule.name,
+        kind=_KINDS[rule.kind],
+        topics=tuple(rule.topics),
+        window_ms=rule.window_ms,
+        updated_ms=record.updated_ms,
+        owner=principal_text(record.owner.user),
+        query=rule.query,
+        above=rule.above,
+        statistic=rule.statistic,
+        group_by=tuple(rule.group_by),
+        baseline_ms=rule.baseline_ms,
+        destinations=tuple(rule.destinations),
+        labels=dict(sorted(rule.labels.items())),
+        description=rule.description,
+        muted_until_ms=record.muted_until_ms,
+    )

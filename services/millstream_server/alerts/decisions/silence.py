@@ -1,0 +1,117 @@
+"""Fires while no line of an expected group arrives."""
+
+from collections.abc import Generator, Sequence
+from typing import NamedTuple
+
+from millstream_server.alerts.decisions.condition import GROUPS_MAX, Condition, Values, Verdict
+from millstream_server.alerts.decisions.rule import LATE_MS
+from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, Window
+
+_OUTAGES_MAX = 32
+
+
+class _LastLine(NamedTuple):
+    time_ms: int
+    #: Silence counts from the arrival, so that a delayed sender is not silent.
+    arrived_ms: int
+    samples: tuple[LineRef, ...] = ()
+
+
+def note_outage(state: RuleState, start_ms: int, end_ms: int) -> None:
+    """Record a period that does not count as silence."""
+    if state.outages and state.outages[-1][1] >= start_ms:
+        start_ms = min(start_ms, state.outages.pop()[0])
+    state.outages = [*state.outages, (start_ms, end_ms)][-_OUTAGES_MAX:]
+
+
+class Silence(Condition):
+    """See ``Condition``. A group is never forgotten, because that would resolve its alert."""
+
+    def __init__(self, state: RuleState, step_ms: int) -> None:
+        super().__init__(state, step_ms)
+        self._last: dict[Key, _LastLine] = {}
+        self._is_first = True
+
+    def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
+        """Expect the groups that logged just before the rule was created."""
+        state = self._state
+        if state.expected is None and not state.rule.group_by:
+            state.expected = {(): ()}
+        elif state.expected is None:
+            baseline = values.lookback(end_ms)
+            if not baseline.is_complete:
+                return baseline.gaps
+            groups = list(baseline.groups.items())[:GROUPS_MAX]
+            state.expected = {key: group.labels for key, group in groups if any(group.labels)}
+            yield
+        return ()
+
+    def judge(self, values: Values, window: Window, earlier: Sequence[Window]) -> Verdict:
+        """See ``Condition``."""
+        state, end_ms, window_ms = self._state, window.end_ms, self._state.rule.window_ms
+        assert state.expected is not None
+        verdict = Verdict(has_changed=self._is_first)
+        windows = (window, *reversed(earlier))
+        self._expect(state.expected, windows, verdict)
+        counts = []
+        for key, labels in state.expected.items():
+            last = self._last[key] = self._last_line(values, windows, key)
+            count = window.groups[key].count if key in window.groups else 0
+            counts.append(count)
+            if (2 * (last.arrived_ms - last.time_ms) > window_ms) != (key in state.delayed):
+                state.delayed ^= {key}
+                verdict.has_changed = True
+            if (alert := state.alerts.get(key)) is not None:
+                if last.time_ms > alert.last_line_ms and last.time_ms >= windows[-1].start_ms:
+                    alert.count = alert.value = count
+                    verdict.resolved[key] = end_ms
+            elif window.is_complete and not count and self._is_silent(key, last, end_ms):
+                verdict.fired[key] = Alert(
+                    since_ms=end_ms,
+                    labels=labels,
+                    value=0,
+                    samples=last.samples,
+                    last_line_ms=last.time_ms,
+                )
+        verdict.value = min(counts, default=None)
+        self._is_first = False
+        return verdict
+
+    def _expect(
+        self, expected: dict[Key, tuple[str, ...]], windows: Sequence[Window], verdict: Verdict
+    ) -> None:
+        """Add the groups that log now. Older lines come from an import, and lines without the
+        fields belong to no sender."""
+        fresh_ms = windows[0].end_ms - LATE_MS - 2 * self._step_ms
+        for window in windows:
+            for key in sorted(window.groups.keys() - expected.keys()):
+                group = window.groups[key]
+                if group.last_ms < fresh_ms or not any(group.labels):
+                    continue
+                if len(expected) < GROUPS_MAX:
+                    expected[key], verdict.has_changed = group.labels, True
+                else:
+                    verdict.has_too_many_groups = True
+
+    def _last_line(self, values: Values, windows: Sequence[Window], key: Key) -> _LastLine:
+        unseen_ms = windows[-1].start_ms - 1
+        known = self._last.get(key) or _LastLine(unseen_ms, unseen_ms)
+        window = next((window for window in windows if key in window.groups), None)
+        if window is None or (time_ms := window.groups[key].last_ms) <= known.time_ms:
+            return known
+        arrived_ms = min(windows[0].end_ms - self._step_ms, time_ms + LATE_MS)
+        if self._is_first and key not in self._state.delayed:
+            arrived_ms = time_ms
+        samples = tuple(values.newest_lines(window, key))
+        return _LastLine(time_ms, max(time_ms, arrived_ms), samples)
+
+    def _is_silent(self, key: Key, last: _LastLine, end_ms: int) -> bool:
+        state, window_ms = self._state, self._state.rule.window_ms
+        outages = [outage for outage in state.outages if outage[0] < end_ms]
+        excused_ms = sum(max(0, end - max(start, last.arrived_ms)) for start, end in outages)
+        # Senders need time to connect to a new cluster, and to reconnect after an outage.
+        ready_ms = max((state.floor_ms, *(end for _, end in outages))) + min(window_ms, LATE_MS)
+        if end_ms < ready_ms or end_ms <= state.covered_ms.get(key, 0):
+            return False
+        return end_ms - last.arrived_ms - excused_ms >= window_ms

@@ -1,0 +1,81 @@
+"""The state of a rule, and its events. These classes are the format of ``__alert_state``: a field
+may be added with a default, but not renamed."""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.logs.queries.standing.model import Key, LineRef
+
+Status = Literal["firing", "resolved"]
+
+
+class Alert(Struct, kw_only=True, omit_defaults=True):
+    """One period in which a rule fires."""
+
+    #: ``overflow`` stands for the groups that are too many to notify separately, and ``failure``
+    #: fires while the rule cannot be evaluated.
+    role: Literal["group", "overflow", "failure"] = "group"
+    since_ms: int
+    #: The values of ``Rule.group_by``, or the id of a pattern.
+    labels: tuple[str, ...] = ()
+    count: int = 0
+    value: float | None = None
+    samples: tuple[LineRef, ...] = ()
+    #: The explanation of an overflow or a failure.
+    message: str = ""
+    #: True once the rule's destinations are due to receive the firing.
+    is_announced: bool = False
+    #: For a threshold that only late lines exceed: the end of the newest such window, and the time
+    #: until which the alert waits for further late lines.
+    late_ms: int = 0
+    hold_ms: int = 0
+    #: For silence: only a line after this time resolves the alert.
+    last_line_ms: int = 0
+
+
+class RuleState(Struct, kw_only=True, omit_defaults=True):
+    """Everything about a rule that a new evaluator cannot compute from the lines."""
+
+    rule: Rule
+    #: The windows that end at or before this time have been decided.
+    evaluated_ms: int
+    #: The windows that end at or before this time precede the rule's current condition.
+    floor_ms: int
+    #: ``Rule.updated_ms`` of the last change that made the alerts new to their receivers.
+    revision_ms: int
+    #: When an alert last resolved, or else when the rule began.
+    quiet_since_ms: int
+    alerts: dict[Key, Alert] = {}
+    overflow: Alert | None = None
+    failure: Alert | None = None
+    #: For each recently resolved group, the end of the last window that its alert has covered.
+    covered_ms: dict[Key, int] = {}
+    #: The recent times at which groups were announced.
+    announced_ms: list[int] = []
+    #: For silence: the labels of the groups that must have lines. None until the baseline is read.
+    expected: dict[Key, tuple[str, ...]] | None = None
+    #: For silence: the groups whose last line arrived more than half a window late.
+    delayed: set[Key] = set()
+    #: For silence: the recent periods in which the cluster may not have accepted lines.
+    outages: list[tuple[int, int]] = []
+    #: The topics that the rule has read, each with the time of its deletion, or 0.
+    topics: dict[str, int] = {}
+    #: True once a line has given the rule a value, which shows that its fields are spelled right.
+    has_matched: bool = False
+
+
+class Event(Struct, kw_only=True, omit_defaults=True):
+    """A transition of an alert. It is stored until it is in the history and has been delivered."""
+
+    id: str
+    rule: Rule
+    alert: Alert
+    status: Status
+    time_ms: int
+    message: str
+    is_muted: bool = False
+    #: The destinations that have yet to receive the notification.
+    destinations: tuple[str, ...] = ()
+    needs_history: bool = True

@@ -1,0 +1,55 @@
+"""Presents the state of a rule in the public API."""
+
+from collections.abc import Mapping, Sequence
+from heapq import nlargest
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_server.alerts.decisions.machine import RuleMachine
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.state import Alert
+from millstream_server.alerts.decisions.wording import group_of, query_of
+from millstream_server.logs.patterns.signatures import Signature
+from millstream_server.logs.queries.language.templates import condition_for_id
+
+#: The signatures of patterns, by the labels of their alerts. They are log text, and never stored.
+Signatures = Mapping[tuple[str, ...], Signature]
+
+
+def firing_of(rule: Rule, alert: Alert, signatures: Signatures) -> pb.AlertFiring:
+    """Describe an alert of a group."""
+    group, query = group_of(rule, alert), query_of(rule, alert)
+    if (signature := signatures.get(alert.labels)) is not None:
+        group, query = {"pattern": signature.text}, rule.narrowed(condition_for_id(signature))
+    return pb.AlertFiring(group=group, value=alert.value or 0, since_ms=alert.since_ms, query=query)
+
+
+def status_of(
+    machine: RuleMachine, warnings: Sequence[str], signatures: Signatures, listed_max: int
+) -> pb.AlertStatus:
+    """Describe a rule with its worst groups. It is OK only if there is evidence for that."""
+    state, alerts = machine.state, machine.state.alerts.values()
+    worst = nlargest(listed_max, alerts, key=lambda alert: alert.value or 0)
+    status = pb.AlertStatus(
+        state=pb.ALERT_STATE_UNKNOWN,
+        value=machine.value if machine.gap is None else None,
+        evaluated_ms=state.evaluated_ms if machine.has_decided else 0,
+        error=machine.gap.message if machine.gap else "",
+        warnings=warnings,
+        firing=[firing_of(state.rule, alert, signatures) for alert in worst],
+        firing_total=len(alerts),
+    )
+    if state.failure is not None:
+        status.state, status.since_ms = pb.ALERT_STATE_FAILING, state.failure.since_ms
+        status.error = state.failure.message
+    elif alerts:
+        status.state = pb.ALERT_STATE_FIRING
+        status.since_ms = min(alert.since_ms for alert in alerts)
+    elif machine.gap is not None or not machine.has_decided:
+        status.error = status.error or "the rule has not been evaluated yet"
+    elif warnings and not state.has_matched:
+        status.error = "no line has matched yet, and the rule may have a mistake"
+    elif state.expected == {}:
+        status.error = "no group has logged yet, so none can fall silent"
+    else:
+        status.state, status.since_ms = pb.ALERT_STATE_OK, state.quiet_since_ms
+    return status

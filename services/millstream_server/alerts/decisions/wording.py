@@ -1,0 +1,60 @@
+"""Describes an alert for people. The texts never include a line or a pattern's template."""
+
+from collections.abc import Sequence
+
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.state import Alert, Status
+from millstream_server.logs.line.fields import Field
+from millstream_server.logs.queries.language.groups import condition_for
+from millstream_server.runtime.text.quantities import counted
+from millstream_server.runtime.text.time_formats import format_duration
+
+_EXAMPLES_MAX = 5
+
+
+def summary(rule: Rule, alert: Alert, status: Status) -> str:
+    """Return one sentence about a transition."""
+    is_firing, window = status == "firing", format_duration(rule.window_ms)
+    lines = f"{counted(alert.count, 'line')} in {window}"
+    if alert.role == "failure":
+        if is_firing:
+            return f"The rule cannot be evaluated: {alert.message}"
+        return "The rule can be evaluated again"
+    if alert.role == "overflow":
+        return alert.message if is_firing else "No further groups are firing"
+    if rule.kind == "silence":
+        return f"No line in {window}" if is_firing else "Lines are arriving again"
+    if rule.kind == "new_pattern":
+        if is_firing:
+            return f"A new pattern has {lines}"
+        return "The pattern is no longer new" if alert.count else f"The pattern has {lines}"
+    if alert.value is None:
+        return f"{rule.statistic} has no value in {window}"
+    value = f"{rule.statistic} is {_number(alert.value)} in {window}" if rule.statistic else lines
+    return f"{value}, {'above' if is_firing else 'no longer above'} {_number(rule.above)}"
+
+
+def overflow_message(rule: Rule, alerts: Sequence[Alert]) -> str:
+    """Return the sentence for the alerts that are not notified separately."""
+    if rule.kind == "new_pattern":
+        return f"Also firing for {counted(len(alerts), 'more new pattern')}"
+    examples = ", ".join("/".join(alert.labels) for alert in alerts[:_EXAMPLES_MAX])
+    return f"Also firing for {counted(len(alerts), 'more group')}, such as {examples}"
+
+
+def group_of(rule: Rule, alert: Alert) -> dict[str, str]:
+    """Return the labels that distinguish an alert from the other alerts of its rule."""
+    if alert.role != "group":
+        return {}
+    names = ("pattern",) if rule.kind == "new_pattern" else rule.group_by
+    return dict(zip(names, alert.labels, strict=True))
+
+
+def query_of(rule: Rule, alert: Alert) -> str:
+    """Return the query for the lines of an alert's group."""
+    terms = map(condition_for, map(Field, rule.group_by), alert.labels)
+    return rule.narrowed(" ".join(terms))
+
+
+def _number(value: float) -> str:
+    return f"{value:,.0f}" if abs(value) >= 100_000 else f"{value:,.6g}"

@@ -1,0 +1,1 @@
+"""The tasks of the broker that evaluates the rules."""

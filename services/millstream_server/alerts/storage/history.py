@@ -1,0 +1,87 @@
+"""The format of ``__alert_history``: a JSON line for each event, without log text. No I/O."""
+
+import msgspec
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_server.alerts.decisions.state import Event
+from millstream_server.alerts.decisions.wording import group_of, query_of
+from millstream_server.runtime.text.time_formats import format_timestamp
+
+_VERSION = 1
+_KINDS = {
+    "firing": pb.ALERT_EVENT_KIND_FIRING,
+    "resolved": pb.ALERT_EVENT_KIND_RESOLVED,
+    "failing": pb.ALERT_EVENT_KIND_FAILING,
+    "recovered": pb.ALERT_EVENT_KIND_RECOVERED,
+}
+_OF_FAILURE = {"firing": "failing", "resolved": "recovered"}
+
+
+class _Sample(msgspec.Struct):
+    topic: str
+    partition: int
+    offset: int
+
+
+class _Line(msgspec.Struct, kw_only=True):
+    """``AlertEvent`` documents the fields."""
+
+    time: str
+    rule: str
+    event: str
+    message: str
+    group: dict[str, str]
+    value: float | None
+    muted: bool
+    samples: list[_Sample]
+    id: str
+    owner: str
+    topics: tuple[str, ...]
+    query: str
+    window_ms: int
+    time_ms: int
+    version: int
+
+
+def history_line(event: Event) -> bytes:
+    """Return the line for an event. It is the same if a new evaluator writes it again."""
+    rule, alert = event.rule, event.alert
+    samples = alert.samples if event.status == "firing" else ()
+    line = _Line(
+        time=format_timestamp(event.time_ms),
+        rule=rule.name,
+        event=_OF_FAILURE[event.status] if alert.role == "failure" else event.status,
+        message=event.message,
+        group=group_of(rule, alert),
+        value=None if alert.value is None else float(alert.value),
+        muted=event.is_muted,
+        samples=[_Sample(sample.topic, sample.partition, sample.offset) for sample in samples],
+        id=event.id,
+        owner=rule.owner,
+        topics=rule.topics,
+        query=query_of(rule, alert),
+        window_ms=rule.window_ms,
+        time_ms=event.time_ms,
+        version=_VERSION,
+    )
+    return msgspec.json.encode(line)
+
+
+def event_in(data: bytes) -> pb.AlertEvent:
+    """Decode a line. Later versions may add fields, and kinds of event."""
+    line = msgspec.json.decode(data, type=_Line)
+    return pb.AlertEvent(
+        id=line.id,
+        rule=line.rule,
+        kind=_KINDS.get(line.event, pb.ALERT_EVENT_KIND_UNSPECIFIED),
+        time_ms=line.time_ms,
+        group=line.group,
+        value=line.value,
+        message=line.message,
+        muted=line.muted,
+        samples=[pb.AlertSample(**msgspec.structs.asdict(sample)) for sample in line.samples],
+        owner=line.owner,
+        topics=line.topics,
+        query=line.query,
+        window_ms=line.window_ms,
+    )

@@ -1,0 +1,148 @@
+"""The rules and the pending events of an evaluator, and the writes that store them. No I/O."""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from millstream_server.alerts.context import Record
+from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
+from millstream_server.alerts.decisions.rule import Rule
+from millstream_server.alerts.decisions.state import Event, RuleState
+from millstream_server.alerts.storage import records
+from millstream_server.alerts.storage.records import CHECKPOINT, EVENT, RULE, Checkpoint
+
+# Beyond this many pending events, those that would only enter the history are dropped.
+_EVENTS_MAX = 20_000
+_BATCH_BYTES = 512 * 1024
+
+
+class Write(NamedTuple):
+    """Batches to append in order. Every prefix of them leaves a consistent state."""
+
+    batches: list[list[Record]]
+    #: The numbers of the events that may be delivered once all batches are committed.
+    released: list[int]
+
+
+class Ledger:
+    """A rule's state and its new events are in one batch, so a failover keeps both or neither."""
+
+    def __init__(self, interval_ms: int) -> None:
+        self._interval_ms = interval_ms
+        self.machines: dict[str, RuleMachine] = {}
+        #: The numbers give the order of the events.
+        self.events: dict[int, Event] = {}
+        self.dropped_events = 0
+        self._next_number = 0
+        self._retired: list[RuleMachine] = []
+        self._changed_events: set[int] = set()
+
+    def restore(self, stored: Iterable[Record]) -> None:
+        """Apply the next records of the topic. Raises ValueError."""
+        for key, value in stored:
+            assert key is not None
+            if key.startswith(RULE):
+                rule_id = key.removeprefix(RULE).decode()
+                self.machines.pop(rule_id, None)
+                if value is not None:
+                    state = records.decode(value, RuleState)
+                    self.machines[rule_id] = RuleMachine(state, self._interval_ms)
+            elif key.startswith(EVENT):
+                number = int(key.removeprefix(EVENT))
+                self._next_number = max(self._next_number, number + 1)
+                self.events.pop(number, None)
+                if value is not None:
+                    self.events[number] = records.decode(value, Event)
+            elif key == CHECKPOINT and value is not None:
+                checkpoint = records.decode(value, Checkpoint)
+                for rule_id, machine in self.machines.items():
+                    time_ms = checkpoint.exceptions.get(rule_id, checkpoint.evaluated_ms)
+                    machine.state.evaluated_ms = time_ms
+
+    def follow(self, rules: Iterable[Rule], now_ms: int) -> list[str]:
+        """Adopt the rules of the metadata. Return the ids of those that have changed or gone."""
+        current = {rule.rule_id: rule for rule in rules}
+        changed = [rule_id for rule_id in self.machines if rule_id not in current]
+        for rule_id in changed:
+            self._retired.append(self.machines.pop(rule_id))
+            self._retired[-1].retire("The rule was deleted", now_ms)
+        for rule_id, rule in current.items():
+            if (machine := self.machines.get(rule_id)) is None:
+                self.machines[rule_id] = RuleMachine(initial_state(rule), self._interval_ms)
+                self.machines[rule_id].has_changed = True
+            elif machine.state.rule != rule:
+                machine.edit(rule)
+                changed.append(rule_id)
+        return changed
+
+    def note_delivery(self, number: int, destination: str) -> None:
+        """Record that an event needs no further attempt for a destination."""
+        event = self.events[number]
+        event.destinations = tuple(name for name in event.destinations if name != destination)
+        self._note_progress(number)
+
+    def note_in_history(self, number: int) -> None:
+        """Record that an event is in the history."""
+        self.events[number].needs_history = False
+        self._note_progress(number)
+
+    def _note_progress(self, number: int) -> None:
+        self._changed_events.add(number)
+        if not (self.events[number].destinations or self.events[number].needs_history):
+            del self.events[number]
+
+    def take_write(self) -> Write:
+        """Return the changes since the last call. A failed write must be repeated as it is."""
+        first_number = self._next_number
+        units = [[self._event_record(number)] for number in sorted(self._changed_events)]
+        units += [self._rule_records(machine, None) for machine in self._retired]
+        self._changed_events, self._retired = set(), []
+        units += [
+            self._rule_records(machine, records.encode(machine.state))
+            for machine in self.machines.values()
+            if machine.has_changed or machine.events
+        ]
+        units.append([(CHECKPOINT, records.encode(self._checkpoint()))])
+        return Write(_packed(units), list(range(first_number, self._next_number)))
+
+    def _rule_records(self, machine: RuleMachine, value: bytes | None) -> list[Record]:
+        unit: list[Record] = [(RULE + machine.state.rule.rule_id.encode(), value)]
+        for event in machine.events:
+            if len(self.events) >= _EVENTS_MAX and event.needs_history:
+                event.needs_history = False
+                self.dropped_events += 1
+            if not event.destinations:
+                if not event.needs_history:
+                    continue
+                event.rule = replace(event.rule, description="", labels={}, destinations=())
+            self.events[self._next_number] = event
+            unit.append(self._event_record(self._next_number))
+            self._next_number += 1
+        machine.events.clear()
+        machine.has_changed = False
+        return unit
+
+    def _event_record(self, number: int) -> Record:
+        event = self.events.get(number)
+        return b"%s%d" % (EVENT, number), None if event is None else records.encode(event)
+
+    def _checkpoint(self) -> Checkpoint:
+        times = {rule_id: machine.state.evaluated_ms for rule_id, machine in self.machines.items()}
+        usual_ms = Counter(times.values()).most_common(1)[0][0] if times else 0
+        others = {rule_id: time_ms for rule_id, time_ms in times.items() if time_ms != usual_ms}
+        return Checkpoint(usual_ms, others)
+
+
+def _packed(units: list[list[Record]]) -> list[list[Record]]:
+    batches: list[list[Record]] = []
+    free_bytes = 0
+    for unit in units:
+        size_bytes = sum(len(key or b"") + len(value or b"") for key, value in unit)
+        if size_bytes > free_bytes:
+            batches.append([])
+            free_bytes = _BATCH_BYTES
+        batches[-1] += unit
+        free_bytes -= size_bytes
+    return batches

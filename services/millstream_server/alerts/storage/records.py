@@ -1,0 +1,38 @@
+"""The format of ``__alert_state``. No I/O.
+
+A key is ``rule/ID``, ``event/NUMBER``, ``checkpoint`` or ``fence``. A value is one byte with the
+format's version, followed by MessagePack.
+"""
+
+from typing import TypeVar
+
+import msgspec
+
+VERSION = 1
+RULE, EVENT, CHECKPOINT, FENCE = b"rule/", b"event/", b"checkpoint", b"fence"
+
+_Value = TypeVar("_Value")
+
+
+class Checkpoint(msgspec.Struct, frozen=True):
+    """Advances ``RuleState.evaluated_ms``, so that a rule without transitions needs no write."""
+
+    #: Applies to each rule whose record precedes the checkpoint.
+    evaluated_ms: int
+    #: The rules with another time, by id.
+    exceptions: dict[str, int]
+
+
+def encode(value: msgspec.Struct) -> bytes:
+    """Return the value of a record."""
+    return bytes([VERSION]) + msgspec.msgpack.encode(value)
+
+
+def decode(data: bytes, kind: type[_Value]) -> _Value:
+    """Decode the value of a record. Raises ValueError."""
+    if data[:1] != bytes([VERSION]):
+        raise ValueError("a record has the format of a newer version; upgrade this broker")
+    try:
+        return msgspec.msgpack.decode(data[1:], type=kind)
+    except msgspec.DecodeError as error:
+        raise ValueError(f"a record is invalid: {error}") from None
