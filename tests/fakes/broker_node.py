@@ -23,6 +23,7 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
 from millstream_server.runtime.transport.server import Server
+from tests.fakes.authorizer import open_authorizer
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.sealed_jobs import InProcessJobs
 
@@ -74,7 +75,7 @@ class BrokerNode:
         registration = self.app.registration
         assert registration.on_registered is not None
         await registration.on_registered(epoch)
-        self.app.attach(self.view)
+        self.app.attach(self.view, open_authorizer(self.view))
         self.app.register(self._table)
         OtlpReceiver(self.registry, self._table.refused).accept_logs(
             self._table, self.app.line_store, self.app.counters, "otlp-logs", "{service.name}"

@@ -9,6 +9,9 @@ from typing import Any
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from msgspec.structs import replace
 
+from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE
+from millstream_server.alerts.serving.saved_searches import SAVED_SEARCH_SERVICE
+from millstream_server.alerts.serving.servicer import ALERT_SERVICE
 from millstream_server.broker.disk_space.servicer import DISK_SERVICE
 from millstream_server.broker.monitoring.own_usage import USAGE_SERVICE
 from millstream_server.broker.monitoring.servicer import MONITORING_SERVICE
@@ -30,11 +33,13 @@ from millstream_server.runtime.rpc.rows import Service
 from millstream_server.security.serving.servicer import SECURITY_SERVICE
 
 PUBLIC_SERVICES = (
+    ALERT_SERVICE,
     BROKER_SERVICE,
     GROUP_SERVICE,
     LINE_SERVICE,
     METADATA_SERVICE,
     MONITORING_SERVICE,
+    SAVED_SEARCH_SERVICE,
     SEARCH_SERVICE,
     SECURITY_SERVICE,
     TRANSACTION_SERVICE,
@@ -49,6 +54,7 @@ INTERNAL_SERVICES = (
     TRANSACTION_COORDINATOR_SERVICE,
     USAGE_SERVICE,
     DISK_SERVICE,
+    ALERT_EVALUATOR_SERVICE,
 )
 
 

@@ -9,9 +9,17 @@ from random import Random
 import structlog
 from prometheus_client import CollectorRegistry
 
-from millstream_metadata.image import Image
+from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC, Image
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.evaluation import ALERT_EVALUATOR_SERVICE, Evaluation
+from millstream_server.alerts.serving.saved_searches import (
+    SAVED_SEARCH_SERVICE,
+    SavedSearchServicer,
+)
+from millstream_server.alerts.serving.servicer import ALERT_SERVICE, AlertServicer
+from millstream_server.alerts.serving.store import CatalogStore
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.disk_space.limit import DiskLimit
 from millstream_server.broker.disk_space.metrics import DiskMetrics
@@ -21,6 +29,7 @@ from millstream_server.broker.fetch.partition_search import PartitionSearch
 from millstream_server.broker.fetch.subscribing import Subscribing
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.internal_log import InternalLog
 from millstream_server.broker.lifecycle.log_reports import LogReports
 from millstream_server.broker.lifecycle.reconciler import Reconciler
 from millstream_server.broker.lifecycle.restarting import (
@@ -67,6 +76,7 @@ from millstream_server.runtime.system.interfaces import Clock, Executor, Files, 
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.runtime.system.soon import Soon
 from millstream_server.runtime.system.worker_pool import WorkerPool
+from millstream_server.security.authorization.authorizer import Authorizer
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.model.config import DirectoryConfig
 from millstream_server.storage.model.errors import StorageError
@@ -224,8 +234,8 @@ class BrokerApp:
             raise ServiceError(error.reason, str(error)) from None
         self._epoch_error = ""
 
-    def attach(self, cluster: NodePlane) -> None:
-        """Give the broker its view of the cluster."""
+    def attach(self, cluster: NodePlane, authorizer: Authorizer) -> None:
+        """Give the broker its view of the cluster, and the ACLs for the owners of alert rules."""
         config = self._config
         self._cluster = cluster
         context = BrokerContext(
@@ -286,20 +296,40 @@ class BrokerApp:
             config.throttle_retry_ms,
             self._conversion_workers,
         )
+        search = self._search_context(routing)
         self._servicer = BrokerServicer(
             self.replicas,
             self.appender,
             publishing,
             Subscribing(self.replicas, routing, self._peers),
-            Searches(self._search_context(routing)),
+            Searches(search),
             self.offsets,
             self.path,
         )
+        self._attach_alerts(search, authorizer)
         self._watch_disk()
         self._usage = OwnUsage(self.replicas, self._disk_monitor)
         self._metrics.attach(self.replicas, self.path)
         self._disk = context.disk
         self._shutdown_steps.append(self._drain)
+
+    def _attach_alerts(self, search: SearchContext, authorizer: Authorizer) -> None:
+        self._catalog = CatalogStore(authorizer, self._config.log_topics)
+        self._evaluation = Evaluation(
+            AlertContext(
+                config=self._config.alerts,
+                identity=self._identity,
+                clock=self._clock,
+                random=self._random,
+                cluster=self._cluster,
+                authorizer=authorizer,
+                search=search,
+                state_log=InternalLog(ALERT_STATE_TOPIC, self.replicas, self.appender),
+                history_log=InternalLog(ALERT_HISTORY_TOPIC, self.replicas, self.appender),
+                stub=self._peers.alert_stub,
+            )
+        )
+        self._registry.register(self._evaluation)
 
     def _watch_disk(self) -> None:
         self._disk_servicer = DiskServicer(self.replicas, self.offsets)
@@ -328,10 +358,15 @@ class BrokerApp:
         """Add the broker's services to a table of calls."""
         self._servicer.register(table)
         ReplicationServicer(self._leader, self.replicas.context).register(table)
-        table.add(MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers))
+        table.add(
+            MONITORING_SERVICE, MonitoringServicer(self._cluster, self._peers, self._evaluation)
+        )
         table.add(MARKER_SERVICE, MarkerServicer(self.replicas))
         table.add(USAGE_SERVICE, self._usage)
         table.add(DISK_SERVICE, self._disk_servicer)
+        table.add(ALERT_EVALUATOR_SERVICE, self._evaluation)
+        table.add(ALERT_SERVICE, AlertServicer(self._catalog, self._evaluation, self._clock))
+        table.add(SAVED_SEARCH_SERVICE, SavedSearchServicer(self._catalog, self._clock))
 
     async def start(self) -> None:
         """Subscribe to the image, and start the tasks that maintain the logs."""
@@ -341,6 +376,7 @@ class BrokerApp:
                 self._reconciler.image_changed,
                 self._leader.image_changed,
                 self._keeper.image_changed,
+                self._evaluation.image_changed,
             )
         ]
         self._tasks = [
@@ -446,6 +482,7 @@ class BrokerApp:
         self._leader.stop()
         for unsubscribe in self._unsubscribe:
             unsubscribe()
+        await self._evaluation.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -45,6 +45,11 @@ def _key(name: str, default: Any, description: str, **limits: Any) -> Any:
     return Field(default, alias=name, description=description, **limits)
 
 
+def origin_of(url: str) -> str:
+    """Return a URL without its path. Raises ValueError."""
+    return checked_origin("/".join(url.split("/")[:3]))
+
+
 def _is_jwks_url(text: str) -> bool:
     if not (text.isascii() and text.isprintable()) or " " in text:
         return False
@@ -248,6 +253,12 @@ class NodeConfig(BaseModel):
         "Further origins at which browsers open the console, each as scheme://host[:port], such as "
         "a DNS name or a proxy. IP addresses, localhost and the host of advertised.listeners need "
         "no entry.",
+    )
+    console_url: str = _key(
+        "console.url",
+        "",
+        "The address of the console in the links of alert notifications. The console accepts its "
+        "origin. Empty: the first entry of console.origins, or else the advertised address.",
     )
     rack: str = _key(
         "broker.rack",
@@ -490,6 +501,18 @@ class NodeConfig(BaseModel):
         "Maximum number of searches, including tails, that clients can have open on a broker.",
         ge=1,
         le=10_000,
+    )
+    alerts_interval_ms: int = _key(
+        "alerts.interval.ms",
+        _BROKER_DEFAULTS.alerts.interval_ms,
+        "How often alert rules are evaluated. Use the same value on all brokers.",
+        ge=100,
+        le=60_000,
+    )
+    alerts_ca_file: str = _key(
+        "alerts.ca.file",
+        "",
+        "A PEM file with further certificate authorities for the HTTPS destinations of alerts.",
     )
 
     broker_session_timeout_ms: int = _key(
@@ -747,6 +770,15 @@ class NodeConfig(BaseModel):
     @classmethod
     def _check_origins(cls, value: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(map(checked_origin, value))
+
+    @field_validator("console_url")
+    @classmethod
+    def _check_console_url(cls, value: str) -> str:
+        if value:
+            if not value.startswith(("http://", "https://")) or set(value) & set("?#@<>| "):
+                raise ValueError("must be an address such as https://logs.example.com")
+            origin_of(value)
+        return value.rstrip("/")
 
     @model_validator(mode="after")
     def _check_together(self) -> "NodeConfig":

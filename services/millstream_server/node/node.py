@@ -400,7 +400,7 @@ class Node:
         self._security = SecurityServicer(self._view, self._guard, self._clock)
         self._public_metadata = MetadataServicer(self._view, cluster_config)
         if self._broker is not None:
-            self._broker.attach(self._view)
+            self._broker.attach(self._view, self._guard.authorizer)
         if "coordinator" in identity.roles:
             from millstream_server.coordinator.app import CoordinatorApp
 

@@ -8,13 +8,14 @@ from millstream_metadata.default_retention import (
     SETTING_ROLES,
 )
 from millstream_raft.raft_config import RaftConfig
+from millstream_server.alerts.evaluator.config import AlertConfig
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.transactions.config import TransactionConfig
 from millstream_server.logs.ingestion.templates import patterns_of
 from millstream_server.metadata.config import MetadataConfig
-from millstream_server.node.config import NodeConfig
+from millstream_server.node.config import NodeConfig, origin_of
 from millstream_server.node.listeners import Listener
 from millstream_server.runtime.network.tls import TlsFiles
 from millstream_server.runtime.network.tls_principals import PrincipalMapping
@@ -219,6 +220,12 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         conversion_workers=max(2, min(_CONVERSION_WORKERS_MAX, processors)),
         search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,
+        alerts=AlertConfig(
+            interval_ms=config.alerts_interval_ms,
+            console_url=config.console_url or next(iter(config.console_origins), ""),
+            scheme="https" if config.all_listeners[0].has_tls else "http",
+            ca_file=config.alerts_ca_file,
+        ),
         metrics_level=config.metrics_level,
         log_defaults=LogConfig(preallocate_bytes=config.log_preallocate_bytes),
     )
@@ -245,4 +252,7 @@ def console_origins(config: NodeConfig, listener: Listener) -> ConsoleOrigins:
     """The addresses at which browsers may use the console on a listener's gRPC port."""
     assert listener.grpc is not None
     scheme = "https" if listener.has_tls else "http"
-    return ConsoleOrigins(scheme, listener.grpc.advertised.host.lower(), config.console_origins)
+    origins = config.console_origins
+    if config.console_url:
+        origins += (origin_of(config.console_url),)
+    return ConsoleOrigins(scheme, listener.grpc.advertised.host.lower(), origins)

@@ -39,6 +39,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.storage.model.errors import StorageError
+from tests.fakes.authorizer import open_authorizer
 from tests.fakes.memory_files import MemoryFiles
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.decisions import JudgedMachine
@@ -339,7 +340,7 @@ class BrokerMachine(Machine):
             dial=dial,
         )
         public = MetadataServicer(view, world.settings.cluster)
-        app.attach(view)
+        app.attach(view, open_authorizer(view))
         table = CallTable(server)  # type: ignore[arg-type]
         public.register(table)
         app.register(table)

@@ -27,6 +27,12 @@ class Announcer:
         yield from self._state.alerts.values()
         yield from filter(None, (self._state.overflow, self._state.failure))
 
+    def announced(self) -> Iterator[Event]:
+        """Yield the firing of each alert that the destinations know."""
+        for alert in self.alerts():
+            if alert.is_announced and self._state.rule.destinations:
+                yield self.event(alert, "firing", alert.since_ms)
+
     def fire(self, alerts: Collection[Alert], now_ms: int) -> None:
         """Report new alerts, the worst first."""
         for alert in _worst_first(alerts):

@@ -1,16 +1,20 @@
 """The interface of the three kinds of rule."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Generator, Sequence
-from typing import Protocol
+from collections.abc import Generator, Mapping, Sequence
+from itertools import islice
+from typing import Protocol, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, msgpack
 
 from millstream_server.alerts.decisions.state import Alert, RuleState
+from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, Window
 
 #: The limit on the groups in a rule's state, which is stored as one record.
 GROUPS_MAX = 5_000
+_TABLE_BYTES_MAX = 2 * 1024 * 1024
+_Value = TypeVar("_Value")
 
 
 class Values(Protocol):
@@ -45,6 +49,8 @@ class Condition(ABC):
     def __init__(self, state: RuleState, step_ms: int) -> None:
         self._state = state
         self._step_ms = step_ms
+        #: The patterns of recent alerts, by their labels. They are log text, and never stored.
+        self.signatures: dict[tuple[str, ...], Signature] = {}
 
     def prepare(self, values: Values, end_ms: int) -> Generator[None, None, tuple[Gap, ...]]:
         """Read the baseline if that is still necessary, and return the gaps that prevent it."""
@@ -67,3 +73,15 @@ def alert_for(values: Values, window: Window, key: Key, labels: tuple[str, ...])
         value=group.value,
         samples=tuple(values.newest_lines(window, key)),
     )
+
+
+def fitting(stored: Mapping[Key, _Value], new: Mapping[Key, _Value]) -> dict[Key, _Value]:
+    """Return the new entries for which a table of the rule's state has space."""
+    free_bytes = _TABLE_BYTES_MAX - len(msgpack.encode(stored)) if new else 0
+    fitted = {}
+    for key, value in islice(new.items(), GROUPS_MAX - len(stored)):
+        free_bytes -= len(msgpack.encode((key, value)))
+        if free_bytes < 0:
+            break
+        fitted[key] = value
+    return fitted

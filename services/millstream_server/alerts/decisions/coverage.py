@@ -20,8 +20,8 @@ def covered_topics(
             topics[name] = 0
             denial = denial or Gap(
                 "denied",
-                f"{rule.owner} may no longer read the topic {name}; grant READ on it, or edit the "
-                "rule to continue without it",
+                f"{rule.owner} may no longer read the topic {name}; grant READ on it, edit the "
+                f"rule, or take it over with `millstream alert adopt {rule.name}`",
             )
         elif now_ms - deleted_ms < max(rule.window_ms, LATE_MS):
             topics[name] = deleted_ms

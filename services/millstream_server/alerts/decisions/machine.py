@@ -1,18 +1,18 @@
 """The state machine of one rule. Live ticks, replays and backtests all run it."""
 
-from collections.abc import Container, Generator, Iterable, Iterator, Sequence
-from itertools import islice
+from collections.abc import Container, Generator, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from millstream_server.alerts.decisions.announcer import CHANGED, Announcer
-from millstream_server.alerts.decisions.condition import GROUPS_MAX, Condition, Values
+from millstream_server.alerts.decisions.condition import Condition, Values, fitting
 from millstream_server.alerts.decisions.coverage import covered_topics
 from millstream_server.alerts.decisions.new_pattern import NewPattern
 from millstream_server.alerts.decisions.rule import LATE_MS, Rule
 from millstream_server.alerts.decisions.silence import Silence, note_outage
 from millstream_server.alerts.decisions.state import Alert, Event, RuleState
 from millstream_server.alerts.decisions.threshold import Threshold
+from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.standing.model import Gap, Window
 from millstream_server.runtime.text.time_formats import format_duration
 
@@ -36,7 +36,7 @@ _PATIENCE_MS = {
     "unavailable": 30_000,
     "no_topic": 30_000,
 }
-_TOO_MANY = Gap("cut", f"it has more than {GROUPS_MAX:,} groups; narrow its query or its fields")
+_TOO_MANY = Gap("cut", "it has too many groups to track; narrow its query or its fields")
 
 
 def initial_state(rule: Rule) -> RuleState:
@@ -55,7 +55,9 @@ class RuleMachine:
     """Its generators yield wherever the state is consistent, so that other work can run. The caller
     must abandon a generator before it calls ``edit`` or ``retire``."""
 
-    def __init__(self, state: RuleState, interval_ms: int) -> None:
+    def __init__(self, state: RuleState, interval_ms: int, past_step_ms: int = 0) -> None:
+        """With ``past_step_ms``, the machine runs a backtest, which waits for no missing lines."""
+        self._past_step_ms = past_step_ms
         self._interval_ms = interval_ms
         #: The caller removes the events and resets the flag when it stores the state.
         self.events: list[Event] = []
@@ -65,13 +67,15 @@ class RuleMachine:
     def _begin(self, state: RuleState) -> None:
         self.state = state
         self.announcer = Announcer(state, self.events)
-        self.step_ms = state.rule.step_ms(self._interval_ms)
+        self.step_ms = self._past_step_ms or state.rule.step_ms(self._interval_ms)
         self._condition = _CONDITIONS[state.rule.kind](state, self.step_ms)
         #: The value of the worst group, and whether this machine has decided a window yet.
         self.value: float | None = None
         self.has_decided = False
         #: The reason why the newest window is incomplete.
         self.gap: Gap | None = None
+        #: The gaps of the last decided window.
+        self.window_gaps: Sequence[Gap] = ()
         self._gap_since_ms = 0
         self._lost_topic: Gap | None = None
 
@@ -79,6 +83,11 @@ class RuleMachine:
     def oldest_end_ms(self) -> int:
         """The end of the oldest window that ``advance`` looks at."""
         return self._aligned(self.state.evaluated_ms - LATE_MS)
+
+    @property
+    def signatures(self) -> Mapping[tuple[str, ...], Signature]:
+        """See ``Condition``."""
+        return self._condition.signatures
 
     def edit(self, rule: Rule) -> None:
         """Continue with a changed or muted rule."""
@@ -130,7 +139,9 @@ class RuleMachine:
         ends = range(self._aligned(state.evaluated_ms) + step_ms, now_ms + 1, step_ms)
         if not ends:
             if state.evaluated_ms > now_ms + FAILOVER_MS:
-                self.note_gap(Gap("behind", "the broker's clock is behind its last window"), now_ms)
+                self._note_gap(
+                    Gap("behind", "the broker's clock is behind its last window"), now_ms
+                )
             return
         earlier = yield from self._windows(values, self.oldest_end_ms, ends[0])
         gaps: Sequence[Gap] = ()
@@ -139,18 +150,23 @@ class RuleMachine:
             if not unprepared:
                 window = self._window(values, end_ms)
                 gaps = window.gaps
-            if any(gap.kind in _TEMPORARY for gap in gaps):
+            if not self._past_step_ms and any(gap.kind in _TEMPORARY for gap in gaps):
                 if not unprepared:
                     yield from self._look_ahead(values, ends[-1], gaps)
                 break
             if not unprepared:
                 gaps = (*gaps, *self._decide(values, window, earlier))
                 earlier, self.has_decided = [], True
-            state.evaluated_ms = end_ms
+            state.evaluated_ms, self.window_gaps = end_ms, gaps
             yield
-        self.note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
+        self._note_gap(min(gaps, key=_patience_ms, default=None), now_ms)
 
-    def note_gap(self, gap: Gap | None, now_ms: int) -> None:
+    def skip(self, gap: Gap, now_ms: int) -> None:
+        """Conclude a tick without values. Its windows are not replayed."""
+        self.state.evaluated_ms = now_ms
+        self._note_gap(gap, now_ms)
+
+    def _note_gap(self, gap: Gap | None, now_ms: int) -> None:
         """Conclude a tick. A gap that lasts is a failure, which notifies like any other alert."""
         state = self.state
         if self.gap is None:
@@ -181,8 +197,8 @@ class RuleMachine:
             state.quiet_since_ms = end_ms
         oldest_ms = self.oldest_end_ms - self.step_ms
         recent = {key: time_ms for key, time_ms in state.covered_ms.items() if time_ms >= oldest_ms}
-        state.covered_ms = recent | verdict.resolved
-        fired = dict(islice(verdict.fired.items(), GROUPS_MAX - len(state.alerts)))
+        state.covered_ms = recent | fitting(recent, verdict.resolved)
+        fired = fitting(state.alerts, verdict.fired)
         state.alerts.update(fired)
         self.announcer.fire(fired.values(), end_ms)
         self.announcer.catch_up(end_ms)

@@ -8,7 +8,7 @@ from collections.abc import Generator, Sequence
 from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, alert_for
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import RuleState
-from millstream_server.logs.patterns.novelty import pattern_id, recognize
+from millstream_server.logs.patterns.novelty import recognize
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.standing.model import Gap, Group, Key, Window
 
@@ -16,7 +16,7 @@ from millstream_server.logs.queries.standing.model import Gap, Group, Key, Windo
 _EXPIRIES = 24
 
 
-def signature_in(group: Group) -> Signature:
+def _signature_in(group: Group) -> Signature:
     """Return the signature of a group of a rule for new patterns."""
     return Signature(*group.labels[-2:])
 
@@ -46,8 +46,13 @@ class NewPattern(Condition):
         ]
         marks: set[int] = set()
         for _, group in known:
-            marks.update(recognize(signature_in(group), marks).marks)
+            marks.update(recognize(_signature_in(group), marks).marks)
             yield
+        self.signatures = {
+            key: _signature_in(group)
+            for key, group in baseline.groups.items()
+            if key in state.alerts or key in state.covered_ms
+        }
         self._seen, self._marks, self._prepared_ms = {key for key, _ in known}, marks, end_ms
         return ()
 
@@ -71,13 +76,14 @@ class NewPattern(Condition):
         for key, group in _by_first_line(window):
             if key in self._seen:
                 continue
-            signature = signature_in(group)
+            signature = _signature_in(group)
             recognition = recognize(signature, self._marks)
             self._seen.add(key)
             self._marks.update(recognition.marks)
             has_fired = key in state.alerts or group.first_ms < state.covered_ms.get(key, 0)
             if recognition.is_new and not has_fired and not self._is_old(group):
-                verdict.fired[key] = alert_for(values, window, key, (pattern_id(signature),))
+                verdict.fired[key] = alert_for(values, window, key, key)
+                self.signatures[key] = signature
 
     def _is_old(self, group: Group) -> bool:
         """True if a pattern precedes the rule, has been decided already, or was imported."""

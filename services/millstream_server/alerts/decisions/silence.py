@@ -3,7 +3,7 @@
 from collections.abc import Generator, Sequence
 from typing import NamedTuple
 
-from millstream_server.alerts.decisions.condition import GROUPS_MAX, Condition, Values, Verdict
+from millstream_server.alerts.decisions.condition import Condition, Values, Verdict, fitting
 from millstream_server.alerts.decisions.rule import LATE_MS
 from millstream_server.alerts.decisions.state import Alert, RuleState
 from millstream_server.logs.queries.standing.model import Gap, Key, LineRef, Window
@@ -42,8 +42,9 @@ class Silence(Condition):
             baseline = values.lookback(end_ms)
             if not baseline.is_complete:
                 return baseline.gaps
-            groups = list(baseline.groups.items())[:GROUPS_MAX]
-            state.expected = {key: group.labels for key, group in groups if any(group.labels)}
+            groups = baseline.groups.items()
+            labels = {key: group.labels for key, group in groups if any(group.labels)}
+            state.expected = fitting({}, labels)
             yield
         return ()
 
@@ -84,15 +85,16 @@ class Silence(Condition):
         """Add the groups that log now. Older lines come from an import, and lines without the
         fields belong to no sender."""
         fresh_ms = windows[0].end_ms - LATE_MS - 2 * self._step_ms
-        for window in windows:
-            for key in sorted(window.groups.keys() - expected.keys()):
-                group = window.groups[key]
-                if group.last_ms < fresh_ms or not any(group.labels):
-                    continue
-                if len(expected) < GROUPS_MAX:
-                    expected[key], verdict.has_changed = group.labels, True
-                else:
-                    verdict.has_too_many_groups = True
+        new = {
+            key: group.labels
+            for window in windows
+            for key in sorted(window.groups.keys() - expected.keys())
+            if (group := window.groups[key]).last_ms >= fresh_ms and any(group.labels)
+        }
+        added = fitting(expected, new)
+        expected.update(added)
+        verdict.has_changed |= bool(added)
+        verdict.has_too_many_groups = len(added) < len(new)
 
     def _last_line(self, values: Values, windows: Sequence[Window], key: Key) -> _LastLine:
         unseen_ms = windows[-1].start_ms - 1

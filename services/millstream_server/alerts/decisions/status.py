@@ -11,7 +11,6 @@ from millstream_server.alerts.decisions.wording import group_of, query_of
 from millstream_server.logs.patterns.signatures import Signature
 from millstream_server.logs.queries.language.templates import condition_for_id
 
-#: The signatures of patterns, by the labels of their alerts. They are log text, and never stored.
 Signatures = Mapping[tuple[str, ...], Signature]
 
 
@@ -23,9 +22,7 @@ def firing_of(rule: Rule, alert: Alert, signatures: Signatures) -> pb.AlertFirin
     return pb.AlertFiring(group=group, value=alert.value or 0, since_ms=alert.since_ms, query=query)
 
 
-def status_of(
-    machine: RuleMachine, warnings: Sequence[str], signatures: Signatures, listed_max: int
-) -> pb.AlertStatus:
+def status_of(machine: RuleMachine, warnings: Sequence[str], listed_max: int) -> pb.AlertStatus:
     """Describe a rule with its worst groups. It is OK only if there is evidence for that."""
     state, alerts = machine.state, machine.state.alerts.values()
     worst = nlargest(listed_max, alerts, key=lambda alert: alert.value or 0)
@@ -35,7 +32,7 @@ def status_of(
         evaluated_ms=state.evaluated_ms if machine.has_decided else 0,
         error=machine.gap.message if machine.gap else "",
         warnings=warnings,
-        firing=[firing_of(state.rule, alert, signatures) for alert in worst],
+        firing=[firing_of(state.rule, alert, machine.signatures) for alert in worst],
         firing_total=len(alerts),
     )
     if state.failure is not None:

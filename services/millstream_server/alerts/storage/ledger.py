@@ -4,16 +4,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from msgspec.structs import replace
-
-from millstream_server.alerts.context import Record
 from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
 from millstream_server.alerts.decisions.rule import Rule
 from millstream_server.alerts.decisions.state import Event, RuleState
 from millstream_server.alerts.storage import records
-from millstream_server.alerts.storage.records import CHECKPOINT, EVENT, RULE, Checkpoint
+from millstream_server.alerts.storage.records import CHECKPOINT, EVENT, RULE, Checkpoint, Record
 
-# Beyond this many pending events, those that would only enter the history are dropped.
+# Beyond this many pending events, new ones are left out of the history.
 _EVENTS_MAX = 20_000
 _BATCH_BYTES = 512 * 1024
 
@@ -27,22 +24,22 @@ class Write(NamedTuple):
 
 
 class Ledger:
-    """A rule's state and its new events are in one batch, so a failover keeps both or neither."""
+    """A rule's state and its notifications share a batch, so a failover keeps both or neither."""
 
     def __init__(self, interval_ms: int) -> None:
         self._interval_ms = interval_ms
         self.machines: dict[str, RuleMachine] = {}
         #: The numbers give the order of the events.
         self.events: dict[int, Event] = {}
-        self.dropped_events = 0
+        #: How many events the history lacks, and the time of the last one.
+        self.dropped_events = self.dropped_ms = 0
         self._next_number = 0
         self._retired: list[RuleMachine] = []
         self._changed_events: set[int] = set()
 
     def restore(self, stored: Iterable[Record]) -> None:
-        """Apply the next records of the topic. Raises ValueError."""
+        """Apply the next records of the topic. Raises ServiceError."""
         for key, value in stored:
-            assert key is not None
             if key.startswith(RULE):
                 rule_id = key.removeprefix(RULE).decode()
                 self.machines.pop(rule_id, None)
@@ -97,32 +94,37 @@ class Ledger:
         """Return the changes since the last call. A failed write must be repeated as it is."""
         first_number = self._next_number
         units = [[self._event_record(number)] for number in sorted(self._changed_events)]
-        units += [self._rule_records(machine, None) for machine in self._retired]
+        for machine in self._retired:
+            units += self._rule_units(machine, None)
         self._changed_events, self._retired = set(), []
-        units += [
-            self._rule_records(machine, records.encode(machine.state))
-            for machine in self.machines.values()
-            if machine.has_changed or machine.events
-        ]
+        for machine in self.machines.values():
+            if machine.has_changed or machine.events:
+                units += self._rule_units(machine, records.encode(machine.state))
         units.append([(CHECKPOINT, records.encode(self._checkpoint()))])
         return Write(_packed(units), list(range(first_number, self._next_number)))
 
-    def _rule_records(self, machine: RuleMachine, value: bytes | None) -> list[Record]:
-        unit: list[Record] = [(RULE + machine.state.rule.rule_id.encode(), value)]
+    def _rule_units(self, machine: RuleMachine, value: bytes | None) -> list[list[Record]]:
+        """Return groups of records that must share a batch. Events that notify nobody may be too
+        many for one batch. They precede the state, so a failover can only duplicate them."""
+        quiet: list[list[Record]] = []
+        atomic: list[Record] = [(RULE + machine.state.rule.rule_id.encode(), value)]
         for event in machine.events:
             if len(self.events) >= _EVENTS_MAX and event.needs_history:
                 event.needs_history = False
                 self.dropped_events += 1
-            if not event.destinations:
-                if not event.needs_history:
-                    continue
-                event.rule = replace(event.rule, description="", labels={}, destinations=())
-            self.events[self._next_number] = event
-            unit.append(self._event_record(self._next_number))
-            self._next_number += 1
+                self.dropped_ms = max(self.dropped_ms, event.time_ms)
+            if event.destinations:
+                atomic.append(self._add(event))
+            elif event.needs_history:
+                quiet.append([self._add(event)])
         machine.events.clear()
         machine.has_changed = False
-        return unit
+        return [*quiet, atomic]
+
+    def _add(self, event: Event) -> Record:
+        self.events[self._next_number] = event
+        self._next_number += 1
+        return self._event_record(self._next_number - 1)
 
     def _event_record(self, number: int) -> Record:
         event = self.events.get(number)
@@ -139,7 +141,7 @@ def _packed(units: list[list[Record]]) -> list[list[Record]]:
     batches: list[list[Record]] = []
     free_bytes = 0
     for unit in units:
-        size_bytes = sum(len(key or b"") + len(value or b"") for key, value in unit)
+        size_bytes = sum(len(key) + len(value or b"") for key, value in unit)
         if size_bytes > free_bytes:
             batches.append([])
             free_bytes = _BATCH_BYTES

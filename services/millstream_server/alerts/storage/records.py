@@ -8,9 +8,13 @@ from typing import TypeVar
 
 import msgspec
 
+from millstream_protocol.errors import Reason, ServiceError
+
 VERSION = 1
 RULE, EVENT, CHECKPOINT, FENCE = b"rule/", b"event/", b"checkpoint", b"fence"
 
+#: A key and a value. A tombstone has no value.
+Record = tuple[bytes, bytes | None]
 _Value = TypeVar("_Value")
 
 
@@ -29,10 +33,10 @@ def encode(value: msgspec.Struct) -> bytes:
 
 
 def decode(data: bytes, kind: type[_Value]) -> _Value:
-    """Decode the value of a record. Raises ValueError."""
+    """Decode the value of a record. Raises ServiceError."""
     if data[:1] != bytes([VERSION]):
-        raise ValueError("a record has the format of a newer version; upgrade this broker")
+        raise ServiceError(Reason.UNSUPPORTED, "a record has a newer format; upgrade the broker")
     try:
         return msgspec.msgpack.decode(data[1:], type=kind)
     except msgspec.DecodeError as error:
-        raise ValueError(f"a record is invalid: {error}") from None
+        raise ServiceError(Reason.LOG_DAMAGED, f"a record is invalid: {error}") from None

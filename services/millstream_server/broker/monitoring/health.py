@@ -13,6 +13,7 @@ from millstream_protocol.v1.usage_service_pb2 import GetBrokerUsageResponse
 from millstream_server.cluster.health_rules import (
     ClusterFacts,
     DiskFacts,
+    Finding,
     NodeFacts,
     PartitionFacts,
     RetentionFacts,
@@ -121,9 +122,11 @@ def _node_facts(node: NodeState) -> NodeFacts:
     )
 
 
-def health_response(facts: ClusterFacts, access: Access) -> pb.DescribeHealthResponse:
+def health_response(
+    facts: ClusterFacts, access: Access, of_alerts: Iterable[Finding] = ()
+) -> pb.DescribeHealthResponse:
     """Return the findings, which name only the topics that the caller may describe."""
-    findings = find_problems(facts, lambda topic: access.permits(TOPIC, topic))
+    findings = [*find_problems(facts, lambda topic: access.permits(TOPIC, topic)), *of_alerts]
     counts = counts_of(facts)
     return pb.DescribeHealthResponse(
         status=_STATUSES[worst(findings)],

@@ -14,6 +14,7 @@ from millstream.v1.metadata_service_pb2 import DescribeQuorumResponse
 from millstream_metadata.image import Image, NodeState, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import usage_service_pb2 as usage_pb
+from millstream_server.alerts.evaluator.evaluation import Evaluation
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.monitoring.health import NodeReports, cluster_facts, health_response
 from millstream_server.broker.monitoring.own_usage import PARTITIONS_PER_STEP
@@ -45,7 +46,8 @@ _DISK_ONLY = DescribeLogDirsRequest(topics=["/"])
 class MonitoringServicer:
     """Describes the whole cluster. Runs on the event loop."""
 
-    def __init__(self, plane: MetadataPlane, peers: Peers) -> None:
+    def __init__(self, plane: MetadataPlane, peers: Peers, alerts: Evaluation) -> None:
+        self._alerts = alerts
         self._plane = plane
         self._peers = peers
         self._images = FreshImages(plane)
@@ -59,8 +61,10 @@ class MonitoringServicer:
         """Return the problems of the cluster. Only the reports of the other nodes are cached, so
         a script that has just stopped a node does not see a healthy cluster."""
         self._check_image()
-        reports = await self._health_reports.get()
-        return health_response(cluster_facts(await self._images.image(), reports), caller.access)
+        reports, alerts = await asyncio.gather(self._health_reports.get(), self._alerts.overview())
+        facts = cluster_facts(await self._images.image(), reports)
+        of_alerts = alerts.findings(may_name_rules=not caller.access.enforced)
+        return health_response(facts, caller.access, of_alerts)
 
     async def describe_broker_usage(
         self, request: pb.DescribeBrokerUsageRequest, caller: Caller

@@ -1,0 +1,91 @@
+"""Runs a rule's state machine over the past."""
+
+import asyncio
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.alerts.decisions.machine import RuleMachine, initial_state
+from millstream_server.alerts.decisions.rule import Rule, rule_of
+from millstream_server.alerts.decisions.status import firing_of
+from millstream_server.logs.queries.context import SearchContext
+from millstream_server.logs.queries.standing.service import past_series
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.text.time_formats import format_duration
+
+_WINDOWS_MAX = 20_000
+_STEPS_PER_WINDOW = 60
+_FIRINGS_MAX = 1000
+
+
+async def backtest(
+    context: SearchContext, definition: pb.AlertRule, period: range, caller: Caller
+) -> pb.TestAlertRuleResponse:
+    """Return the firings of a rule that was created at the start of a period. The period's step is
+    the interval of live evaluation. Raises ServiceError."""
+    rule = rule_of(AlertRuleRecord(rule=definition, updated_ms=period.start))
+    step_ms = _step_ms(rule, period)
+    machine = RuleMachine(initial_state(rule), period.step, past_step_ms=step_ms)
+    # The last window includes the newest lines, but the future must not look like silence.
+    last_ms = period.stop - period.stop % step_ms
+    if last_ms < period.stop and rule.kind != "silence":
+        last_ms += step_ms
+    query = rule.standing_query(step_ms)
+    series = await past_series(context, query, caller, machine.oldest_end_ms, last_ms)
+    response = pb.TestAlertRuleResponse(
+        since_ms=period.start, until_ms=period.stop, step_ms=step_ms
+    )
+    report = _Report(machine, response)
+    for _ in machine.advance(series, last_ms):
+        report.update()
+        await asyncio.sleep(0)
+    response.warnings.extend(series.warnings)
+    response.warnings.extend(f"The test is incomplete: {gap}." for gap in report.gaps.values())
+    if step_ms > rule.window_ms:
+        response.warnings.append(
+            f"The test is approximate, because it evaluated the rule only every "
+            f"{format_duration(step_ms)}. Test a shorter period."
+        )
+    return response
+
+
+def _step_ms(rule: Rule, period: range) -> int:
+    live_ms = rule.step_ms(period.step)
+    wanted_ms = max(
+        rule.window_ms // _STEPS_PER_WINDOW, (period.stop - period.start) // _WINDOWS_MAX
+    )
+    return max(1, -(-wanted_ms // live_ms)) * live_ms
+
+
+class _Report:
+    """Collects the transitions of a machine in a response."""
+
+    def __init__(self, machine: RuleMachine, response: pb.TestAlertRuleResponse) -> None:
+        self._machine = machine
+        self._response = response
+        self._open: dict[tuple[str, ...], pb.AlertFiring] = {}
+        self.gaps: dict[str, str] = {}
+
+    def update(self) -> None:
+        machine, response = self._machine, self._response
+        machine.events.clear()
+        self.gaps.update(machine.window_gaps)
+        alerts, now_ms = machine.state.alerts, min(machine.state.evaluated_ms, response.until_ms)
+        for key in self._open.keys() - alerts.keys():
+            self._open.pop(key).until_ms = now_ms
+        for key, alert in alerts.items():
+            if (firing := self._open.get(key)) is None:
+                firing = self._open[key] = pb.AlertFiring()
+                response.firings_total += 1
+                if len(response.firings) < _FIRINGS_MAX:
+                    response.firings.append(
+                        firing_of(machine.state.rule, alert, machine.signatures)
+                    )
+                    firing = self._open[key] = response.firings[-1]
+                    firing.since_ms = now_ms
+            if alert.value is not None and alert.value > firing.value:
+                firing.value = alert.value
+        value = machine.value
+        if value is not None and (
+            not response.HasField("peak_value") or value > response.peak_value
+        ):
+            response.peak_value = value

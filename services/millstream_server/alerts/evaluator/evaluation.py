@@ -1,0 +1,214 @@
+"""Makes a broker the evaluator while it leads ``__alert_state``, and lets it reach the evaluator.
+
+A cluster that has never had a rule starts no task here, and imports none of the evaluator's code.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from contextvars import Context
+from typing import TYPE_CHECKING
+
+import structlog
+from prometheus_client.core import Metric
+from prometheus_client.registry import Collector
+
+from millstream.v1 import alert_service_pb2 as alert_pb
+from millstream_metadata.catalog import Destination
+from millstream_metadata.delta import Delta
+from millstream_metadata.image import ALERT_HISTORY_TOPIC, ALERT_STATE_TOPIC
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
+from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.metrics import (
+    broker_metrics,
+    delivery_metrics,
+    rule_metrics,
+)
+from millstream_server.alerts.evaluator.overview import Overview
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.rpc.rows import Row, Service
+
+if TYPE_CHECKING:
+    from millstream_server.alerts.evaluator.history import History
+    from millstream_server.alerts.evaluator.term import Term
+
+_log = structlog.get_logger()
+# A caller waits this long for a new evaluator to load its state.
+_PATIENCE_S = 2.0
+_POLL_S = 0.1
+_RESTART_S = 5.0
+_BACKTESTS_MAX = 4
+
+
+class Evaluation(Collector):
+    """One per broker, on the event loop."""
+
+    def __init__(self, context: AlertContext) -> None:
+        self._context = context
+        self._started_ms = context.clock.wall_ms()
+        self._epoch: int | None = None
+        self._term: Term | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._backtests = asyncio.Semaphore(_BACKTESTS_MAX)
+
+    def image_changed(self, delta: Delta) -> None:
+        """Begin or end a term if the leadership has changed."""
+        if (epoch := self._context.own_epoch()) != self._epoch:
+            self._resign()
+            self._epoch = epoch
+            if epoch is not None:
+                task = asyncio.create_task(self._lead(epoch), name="alert-term", context=Context())
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+        elif self._term is not None and delta.catalog_changed:
+            self._term.rules_changed()
+
+    async def close(self) -> None:
+        """End the term, after the subscription to the image has ended."""
+        self._resign()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    def _resign(self) -> None:
+        self._term = None
+        for task in self._tasks:
+            if not task.cancelling():
+                task.cancel()
+
+    async def _lead(self, epoch: int) -> None:
+        from millstream_server.alerts.evaluator.term import Term
+
+        while True:
+            self._term = term = Term(self._context, epoch, self._started_ms)
+            try:
+                await term.run()
+            except Exception:  # noqa: BLE001 - alerting must outlive a bug
+                _log.exception("the alert evaluator failed, and restarts from its stored state")
+            if self._term is not term:
+                return
+            self._term = None
+            await asyncio.sleep(_RESTART_S)
+
+    # The public API
+
+    async def overview(self) -> Overview:
+        """Return the state of alerting, or the reason why it is unknown."""
+        rules, problem = self._context.cluster.image.catalog.rules, ""
+        if rules:
+            problem = f"the leader of {ALERT_STATE_TOPIC} did not respond in time"
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_PATIENCE_S):
+                    while True:
+                        try:
+                            return Overview(rules, await self._ask_evaluator())
+                        except ServiceError as error:
+                            problem = error.message
+                        await asyncio.sleep(_POLL_S)
+        return Overview(rules, pb.GetEvaluationResponse(), problem)
+
+    async def statuses(self) -> dict[str, alert_pb.AlertStatus]:
+        """Return the status of each rule of the image, by its name."""
+        return (await self.overview()).statuses()
+
+    async def backtest(
+        self, rule: alert_pb.AlertRule, since_ms: int, until_ms: int, caller: Caller
+    ) -> alert_pb.TestAlertRuleResponse:
+        """Return when a valid rule would have fired. Raises ServiceError."""
+        from millstream_server.alerts.evaluator.backtest import backtest
+
+        period = range(since_ms, until_ms, self._context.config.interval_ms)
+        async with self._backtests:
+            return await backtest(self._context.search, rule, period, caller)
+
+    async def history(
+        self, is_visible: Callable[[alert_pb.AlertEvent], bool], since_ms: int, limit: int
+    ) -> list[alert_pb.AlertEvent]:
+        """Return events, newest first. Raises ServiceError."""
+        topic = self._context.cluster.image.topic(ALERT_HISTORY_TOPIC)
+        if topic is None or not topic.internal:
+            return []
+        return await self._history().newest(is_visible, since_ms, limit)
+
+    async def send_test(self, destination: Destination) -> str:
+        """Send a test notification. Return why that failed, or an empty string."""
+        from millstream_server.alerts.delivery.sender import Sender
+        from millstream_server.alerts.evaluator.notifications import destination_of
+
+        context = self._context
+        return await Sender(context.config.ca_file).send_test(
+            destination_of(destination), context.identity.cluster_id, context.clock.wall_ms()
+        )
+
+    async def _ask_evaluator(self) -> pb.GetEvaluationResponse:
+        context = self._context
+        leader_id = context.leader_of(ALERT_STATE_TOPIC)
+        if leader_id == context.identity.node_id:
+            return self._own_term().describe()
+        method = context.stub(context.cluster.image, leader_id).GetEvaluation
+        return await forward(method, pb.GetEvaluationRequest(), None, _PATIENCE_S)
+
+    def _own_term(self) -> "Term":
+        if self._term is None:
+            state = "is not the evaluator" if self._epoch is None else "is starting its evaluator"
+            raise ServiceError(
+                Reason.NOT_LEADER, f"broker {self._context.identity.node_id} {state}"
+            )
+        return self._term
+
+    def _history(self) -> "History":
+        from millstream_server.alerts.evaluator.history import History
+
+        return History(self._context)
+
+    # The calls of other brokers
+
+    async def get_evaluation(
+        self, request: pb.GetEvaluationRequest, caller: Caller
+    ) -> pb.GetEvaluationResponse:
+        """Return the state of all rules."""
+        return self._own_term().describe()
+
+    async def append_history(
+        self, request: pb.AppendHistoryRequest, caller: Caller
+    ) -> pb.AppendHistoryResponse:
+        """Append the evaluator's events."""
+        return await self._history().append_here(request)
+
+    async def read_history(
+        self, request: pb.ReadHistoryRequest, caller: Caller
+    ) -> pb.ReadHistoryResponse:
+        """Return one page of events."""
+        return await self._history().read_here(request)
+
+    # Metrics
+
+    def describe(self) -> Iterable[Metric]:
+        """Declare no metrics in advance, since no other collector uses these names."""
+        return ()
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield all series."""
+        catalog = self._context.cluster.image.catalog
+        try:
+            term = self._own_term()
+            statuses = Overview(catalog.rules, term.describe()).statuses()
+        except ServiceError:
+            yield from broker_metrics(len(catalog.rules), is_evaluating=False)
+            yield from (*rule_metrics((), 0), *delivery_metrics((), ()))
+            return
+        rules = [(catalog.rules[name], status) for name, status in statuses.items()]
+        deliveries = term.publisher.dispatcher.statuses()
+        yield from broker_metrics(len(rules), is_evaluating=True)
+        yield from rule_metrics(rules, self._context.clock.wall_ms())
+        yield from delivery_metrics(catalog.destinations, deliveries)
+
+
+ALERT_EVALUATOR_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["AlertEvaluatorService"],
+    Row("GetEvaluation", Evaluation.get_evaluation, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("AppendHistory", Evaluation.append_history, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("ReadHistory", Evaluation.read_history, Operation.CLUSTER_ACTION, always(CLUSTER)),
+)

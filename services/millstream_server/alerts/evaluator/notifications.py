@@ -1,0 +1,77 @@
+"""Builds the notification for an event. No I/O."""
+
+from collections.abc import Sequence
+from typing import Literal
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream.v1.search_service_pb2 import SearchHit
+from millstream_metadata import catalog
+from millstream_server.alerts.decisions.state import Event
+from millstream_server.alerts.decisions.status import Signatures, firing_of
+from millstream_server.alerts.decisions.wording import group_of
+from millstream_server.alerts.delivery.links import rule_link, search_link
+from millstream_server.alerts.delivery.notification import Destination, Notification, Sample
+
+_KINDS: dict[int, Literal["webhook", "slack", "alertmanager"]] = {
+    pb.ALERT_DESTINATION_KIND_WEBHOOK: "webhook",
+    pb.ALERT_DESTINATION_KIND_SLACK: "slack",
+    pb.ALERT_DESTINATION_KIND_ALERTMANAGER: "alertmanager",
+}
+_SAMPLE_LENGTH_MAX = 4000
+
+
+def destination_of(stored: catalog.Destination) -> Destination:
+    """Convert a destination of the metadata."""
+    return Destination(name=stored.name, kind=_KINDS[stored.kind], url=stored.url)
+
+
+def notification_of(
+    event: Event, hits: Sequence[SearchHit], signatures: Signatures, cluster: str, console_url: str
+) -> Notification:
+    """Return the notification, with ``hits`` as its sample lines."""
+    rule, alert = event.rule, event.alert
+    if alert.role == "group":
+        # The link of a silence shows the last lines before it.
+        since_ms = (alert.last_line_ms or alert.since_ms) - rule.window_ms
+        until_ms = event.time_ms if event.status == "resolved" else None
+        query = firing_of(rule, alert, signatures).query
+        link = search_link(console_url, rule.topics, query, since_ms, until_ms)
+    else:
+        link = rule_link(console_url, rule.name)
+    signature = signatures.get(alert.labels)
+    return Notification(
+        id=event.id,
+        cluster=cluster,
+        rule=rule.name,
+        kind="error" if alert.role == "failure" else rule.kind,
+        status=event.status,
+        summary=event.message,
+        started_ms=alert.since_ms,
+        at_ms=event.time_ms,
+        group=group_of(rule, alert),
+        labels=rule.labels,
+        pattern=signature.text if signature else "",
+        description=rule.description,
+        count=alert.count,
+        value=alert.value,
+        threshold=rule.above if rule.kind == "threshold" and alert.role != "failure" else None,
+        samples=tuple(map(_sample_of, hits)),
+        link=link,
+    )
+
+
+def _sample_of(hit: SearchHit) -> Sample:
+    record, line = hit.record, hit.line
+    if line.structured and line.message:
+        exception = ": ".join(filter(None, (line.exception_type, line.exception_message)))
+        others = line.other_json if line.other_json != "{}" else ""
+        text = " ".join(filter(None, (line.level, line.service, line.message, exception, others)))
+    else:
+        text = record.value_text or record.value.decode(errors="replace")
+    return Sample(
+        topic=hit.topic,
+        partition=record.partition,
+        offset=record.offset,
+        timestamp_ms=record.timestamp_ms,
+        text=text[:_SAMPLE_LENGTH_MAX],
+    )

@@ -1,0 +1,68 @@
+"""Combines the evaluator's report with the rules of the image. No I/O."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from millstream.v1 import alert_service_pb2 as pb
+from millstream_protocol.v1.alert_evaluator_service_pb2 import GetEvaluationResponse
+from millstream_protocol.v1.metadata_command_pb2 import AlertRuleRecord
+from millstream_server.cluster.health_rules import Code, Finding, Severity
+from millstream_server.runtime.text.quantities import counted
+
+_NAMED_MAX = 3
+
+
+class Overview(NamedTuple):
+    """The state of alerting in the cluster."""
+
+    rules: Mapping[str, AlertRuleRecord]
+    report: GetEvaluationResponse
+    #: Why there is no report.
+    problem: str = ""
+
+    def statuses(self) -> dict[str, pb.AlertStatus]:
+        """Return the status of each rule by its name. The result for an earlier definition is never
+        returned, because other callers may have been allowed to see it."""
+        error = self.problem or "the rule has not been evaluated yet"
+        statuses = {}
+        for name, record in self.rules.items():
+            evaluated = self.report.rules.get(record.rule_id)
+            if evaluated is not None and evaluated.updated_ms == record.updated_ms:
+                statuses[name] = evaluated.status
+            else:
+                statuses[name] = pb.AlertStatus(state=pb.ALERT_STATE_UNKNOWN, error=error)
+        return statuses
+
+    def findings(self, *, may_name_rules: bool) -> Iterator[Finding]:
+        """Yield the problems for the health check. A firing rule is no problem of the cluster."""
+        if self.problem:
+            text = f"alert rules are not evaluated: {self.problem}"
+            yield Finding(Code.NO_ALERT_EVALUATOR, Severity.CRITICAL, text)
+        statuses = sorted(self.statuses().items())
+        failing = [name for name, status in statuses if status.state == pb.ALERT_STATE_FAILING]
+        doubtful = [
+            name
+            for name, status in statuses
+            if status.state == pb.ALERT_STATE_UNKNOWN and status.warnings
+        ]
+        for code, names, predicate in (
+            (Code.ALERT_RULES_FAILING, failing, "cannot be evaluated"),
+            (Code.ALERT_RULES_DOUBTFUL, doubtful, "may have a mistake, such as a misspelt field"),
+        ):
+            if names:
+                subject = counted(len(names), "alert rule")
+                examples = f" ({_examples(names)})" if may_name_rules else ""
+                yield _advice(code, f"{subject}{examples} {predicate}: see `millstream alert list`")
+        for name, error in sorted(self.report.delivery_errors.items()):
+            text = f"the delivery of alerts to the destination {name} has failed: {error}"
+            yield _advice(Code.ALERT_DELIVERY_FAILING, text)
+        if error := self.report.history_error:
+            yield _advice(Code.ALERT_HISTORY_INCOMPLETE, f"the alert history lacks events: {error}")
+
+
+def _examples(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMED_MAX]) + (", …" if len(names) > _NAMED_MAX else "")
+
+
+def _advice(code: Code, text: str) -> Finding:
+    return Finding(code, Severity.WARNING, text, advisory=True)

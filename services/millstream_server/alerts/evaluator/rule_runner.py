@@ -1,0 +1,97 @@
+"""Feeds the values of one rule to its state machine."""
+
+import asyncio
+from collections.abc import Callable
+
+import structlog
+
+from millstream_metadata.image import Image
+from millstream_protocol.errors import ServiceError
+from millstream_server.alerts.decisions.machine import RuleMachine
+from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.owners import owner_caller
+from millstream_server.logs.queries.scope import Scope
+from millstream_server.logs.queries.standing.model import Gap
+from millstream_server.logs.queries.standing.series import Series
+from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.runtime.rpc.access import TOPIC
+
+_log = structlog.get_logger()
+# After this time, a rule is judged on the lines that have been read.
+_READ_S = 3.0
+
+
+class RuleRunner:
+    """Each rule has its own task, so that a slow rule delays no other."""
+
+    def __init__(
+        self,
+        context: AlertContext,
+        queries: StandingQueries,
+        machine: RuleMachine,
+        on_events: Callable[[], None],
+    ) -> None:
+        self._context = context
+        self._queries = queries
+        self._on_events = on_events
+        self.machine = machine
+        self._series: Series | None = None
+        self._task: asyncio.Task[None] | None = None
+        #: The topics that the rule selects and that its owner may read, as of ``_image``.
+        self.readable: set[str] = set()
+        self._image: Image | None = None
+        self._has_logged_error = False
+
+    @property
+    def warnings(self) -> list[str]:
+        """The probable mistakes in the rule."""
+        return [] if self._series is None else self._series.warnings
+
+    def tick(
+        self, tasks: asyncio.TaskGroup, now_ms: int, up_since_ms: int, *, is_held: bool
+    ) -> None:
+        """Begin to evaluate the windows up to now, unless the last tick is still in progress.
+        A rule that is held only reads its lines."""
+        if self._task is not None and not self._task.done():
+            return
+        self.machine.resume(now_ms, up_since_ms)
+        try:
+            self._series = self._register(now_ms)
+        except ServiceError as error:
+            self._queries.remove(self.machine.state.rule.rule_id)
+            self._series, self._image, self.readable = None, None, set()
+            self.machine.skip(Gap("denied", error.message), now_ms)
+            return
+        if not is_held:
+            self._task = tasks.create_task(self._evaluate(self._series, now_ms), name="alert-rule")
+
+    def abandon(self) -> None:
+        """Stop the current tick, because the rule was changed or deleted."""
+        if self._task is not None:
+            self._task.cancel()
+
+    def _register(self, now_ms: int) -> Series:
+        context, rule, image = self._context, self.machine.state.rule, self._context.cluster.image
+        caller = owner_caller(image.catalog.rules[rule.name].owner, context.authorizer, now_ms)
+        if image is not self._image:
+            topics = Scope(rule.topics, context.search.log_topics, caller.access).topics(image)
+            names = (topic.name for topic in topics)
+            self.readable = {name for name in names if caller.access.permits(TOPIC, name)}
+            self._image = image
+        self.machine.check_topics(self.readable, image.topic_ids, now_ms)
+        return self._queries.put(rule.rule_id, rule.standing_query(self.machine.step_ms), caller)
+
+    async def _evaluate(self, series: Series, now_ms: int) -> None:
+        machine, rule = self.machine, self.machine.state.rule
+        await self._queries.settled(rule.rule_id, _READ_S)
+        try:
+            for _ in machine.advance(series, now_ms):
+                await asyncio.sleep(0)
+        except Exception as error:  # noqa: BLE001 - one rule must not stop the others
+            if not self._has_logged_error:
+                self._has_logged_error = True
+                _log.exception("cannot evaluate an alert rule", rule=rule.name)
+            message = f"an internal error occurred ({type(error).__name__}); see the broker's log"
+            machine.skip(Gap("invalid", message), now_ms)
+        if machine.events:
+            self._on_events()

@@ -1,0 +1,203 @@
+"""A broker's work as the evaluator, during one leader epoch of ``__alert_state``."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+import structlog
+
+from millstream_metadata.image import ALERT_STATE_TOPIC
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import alert_evaluator_service_pb2 as pb
+from millstream_server.alerts.decisions.rule import rule_of
+from millstream_server.alerts.decisions.status import status_of
+from millstream_server.alerts.delivery.outbox import DROP_REPORT_MS
+from millstream_server.alerts.evaluator.context import AlertContext
+from millstream_server.alerts.evaluator.publisher import Publisher
+from millstream_server.alerts.evaluator.rule_runner import RuleRunner
+from millstream_server.alerts.storage.ledger import Ledger
+from millstream_server.alerts.storage.records import FENCE
+from millstream_server.logs.queries.standing.service import StandingQueries
+from millstream_server.runtime.text.quantities import counted
+
+_log = structlog.get_logger()
+_RETRY_S = 0.1
+# Changes that follow one another this closely share a write.
+_LINGER_S = 0.02
+# The destinations are notified if the state cannot be stored for this long.
+_STALL_MS = 30_000
+# A tick that is this late shows that the process was frozen.
+_FROZEN_MS = 3_000
+# After a failover, producers need a moment to send their buffered lines, so silence must wait.
+_RESEND_MS = 2_000
+# The limits on the groups that are listed for one rule, and for all rules.
+_LISTED_MAX, _ALL_LISTED_MAX = 100, 1000
+
+
+class Term:
+    """Loads the state, and then evaluates, stores and publishes until it is cancelled."""
+
+    def __init__(self, context: AlertContext, leader_epoch: int, up_since_ms: int) -> None:
+        """``up_since_ms`` is the time at which the broker started."""
+        self._context = context
+        self._clock = context.clock
+        self._epoch = leader_epoch
+        self._up_since_ms = up_since_ms
+        self._ledger = Ledger(context.config.interval_ms)
+        self._queries = StandingQueries(context.search)
+        self._runners: dict[str, RuleRunner] = {}
+        self._has_changes, self._has_new_rules = asyncio.Event(), asyncio.Event()
+        self.publisher = Publisher(
+            context,
+            self._ledger,
+            self._queries,
+            self._runners,
+            self._is_leader,
+            self._has_changes.set,
+        )
+        self._is_loaded = False
+        self._storage_problem = ""
+        self._oldest_end_ms = self._silence_from_ms = 0
+
+    async def run(self) -> None:
+        """Serve the term."""
+        try:
+            await self._persist(self._load)
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._store(), name="alert-state")
+                tasks.create_task(self.publisher.notify(), name="alert-notifications")
+                tasks.create_task(self.publisher.record(), name="alert-history")
+                while True:
+                    await self._wait_for_tick(self._tick(tasks))
+        finally:
+            await self.publisher.dispatcher.close()
+            await self._queries.close()
+
+    def rules_changed(self) -> None:
+        """Apply the rules of the image without waiting for the next tick."""
+        self._has_new_rules.set()
+
+    def describe(self) -> pb.GetEvaluationResponse:
+        """Return the state of the rules. Raises ServiceError if they are not being evaluated."""
+        if problem := self._problem():
+            raise ServiceError(Reason.UNAVAILABLE, problem, indeterminate=False)
+        statuses = self.publisher.dispatcher.statuses()
+        errors = {status.destination: status.error for status in statuses if status.error}
+        response = pb.GetEvaluationResponse(
+            delivery_errors=errors, history_error=self.publisher.history_error
+        )
+        dropped = self._ledger.dropped_events
+        if dropped and self._clock.wall_ms() - self._ledger.dropped_ms < DROP_REPORT_MS:
+            response.history_error = f"{counted(dropped, 'event')} exceeded its backlog"
+        firing_count = sum(bool(runner.machine.state.alerts) for runner in self._runners.values())
+        listed_max = min(_LISTED_MAX, _ALL_LISTED_MAX // max(1, firing_count))
+        for rule_id, runner in self._runners.items():
+            rule = runner.machine.state.rule
+            status = status_of(runner.machine, runner.warnings, listed_max)
+            failed = (f"{name}: {errors[name]}" for name in rule.destinations if name in errors)
+            status.delivery_error = "; ".join(failed)
+            response.rules[rule_id].updated_ms = rule.updated_ms
+            response.rules[rule_id].status.CopyFrom(status)
+        return response
+
+    def _is_leader(self) -> bool:
+        """The session expires on this broker before the controller elects another leader
+        (invariant 3, node sessions), so this is false at once in a thawed process."""
+        return self._context.cluster.in_session() and self._context.own_epoch() == self._epoch
+
+    def _problem(self) -> str:
+        broker = f"broker {self._context.identity.node_id}"
+        if not self._is_leader():
+            return f"{broker} has lost contact with the controller"
+        if self._storage_problem:
+            return f"{broker} cannot use {ALERT_STATE_TOPIC}: {self._storage_problem}"
+        return "" if self._is_loaded else f"{broker} is loading {ALERT_STATE_TOPIC}"
+
+    async def _load(self) -> None:
+        """Once a write of this epoch is committed, so is every surviving earlier write."""
+        log = self._context.state_log
+        await log.append([(FENCE, None)], self._epoch)
+        async for records in log.read(log.offsets()):
+            self._ledger.restore((record.key, record.value or None) for record in records)
+        self.publisher.release(sorted(self._ledger.events), ())
+        self._is_loaded = True
+        if self._ledger.machines:
+            self._silence_from_ms = self._clock.wall_ms() + _RESEND_MS
+        _log.info("evaluating alert rules", leader_epoch=self._epoch)
+
+    def _tick(self, tasks: asyncio.TaskGroup) -> int:
+        """Start the evaluation of every rule, and return the time."""
+        now_ms = self._clock.wall_ms()
+        if self._problem():  # The windows of this period are replayed later.
+            self._up_since_ms = now_ms + self._context.config.interval_ms
+            return now_ms
+        self._follow_rules(now_ms)
+        for runner in self._runners.values():
+            is_held = runner.machine.state.rule.kind == "silence" and now_ms < self._silence_from_ms
+            runner.tick(tasks, now_ms, min(now_ms, self._up_since_ms), is_held=is_held)
+        if machines := self._ledger.machines.values():
+            # Moving this time back reloads all rules, which a new rule does not need.
+            wanted_ms = min(machine.oldest_end_ms for machine in machines)
+            needed_ms = min(machine.state.evaluated_ms for machine in machines)
+            self._oldest_end_ms = min(max(self._oldest_end_ms, wanted_ms), needed_ms, now_ms)
+            self._queries.advance(now_ms, self._oldest_end_ms)
+            self._has_changes.set()
+        return now_ms
+
+    async def _wait_for_tick(self, last_ms: int) -> None:
+        interval_ms = self._context.config.interval_ms
+        due_ms = last_ms - last_ms % interval_ms + interval_ms
+        if last_ms < self._silence_from_ms:
+            due_ms = min(due_ms, self._silence_from_ms)
+        self._has_new_rules.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout((due_ms - last_ms + 1) / 1000):
+                await self._has_new_rules.wait()
+        if (now_ms := self._clock.wall_ms()) > due_ms + _FROZEN_MS:
+            self._up_since_ms = now_ms
+
+    def _follow_rules(self, now_ms: int) -> None:
+        ledger, records = self._ledger, self._context.cluster.image.catalog.rules
+        for rule_id in ledger.follow(map(rule_of, records.values()), now_ms):
+            self._has_changes.set()
+            if runner := self._runners.pop(rule_id, None):
+                runner.abandon()
+            if rule_id not in ledger.machines:
+                self._queries.remove(rule_id)
+        for rule_id, machine in ledger.machines.items():
+            if rule_id not in self._runners:
+                self._runners[rule_id] = RuleRunner(
+                    self._context, self._queries, machine, self._has_changes.set
+                )
+
+    async def _store(self) -> None:
+        while True:
+            await self._has_changes.wait()
+            await asyncio.sleep(_LINGER_S)
+            self._has_changes.clear()
+            write = self._ledger.take_write()
+            machines = self._ledger.machines.values()
+            firing = [event for machine in machines for event in machine.announcer.announced()]
+            for batch in write.batches:
+                await self._persist(partial(self._context.state_log.append, batch, self._epoch))
+            self.publisher.release(write.released, firing)
+
+    async def _persist(self, operation: Callable[[], Awaitable[None]]) -> None:
+        """Retry an operation on the state topic until it succeeds."""
+        started_ms, has_logged = self._clock.monotonic_ms(), False
+        while True:
+            try:
+                await operation()
+                break
+            except ServiceError as error:
+                self._storage_problem = error.message
+            is_stalled = self._clock.monotonic_ms() - started_ms >= _STALL_MS
+            if is_stalled and self._is_leader():
+                self.publisher.report_stall(self._problem())
+                if not has_logged:
+                    has_logged = True
+                    _log.error("alert rules are not evaluated", reason=self._problem())
+            await asyncio.sleep(_RETRY_S * (10 if is_stalled else 1))
+        self._storage_problem = ""
+        self.publisher.resolve_stall()
