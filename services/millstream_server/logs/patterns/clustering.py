@@ -9,7 +9,12 @@ from collections.abc import Generator, Iterable, Sequence
 from typing import TypeVar
 
 from millstream_server.logs.patterns.signatures import Signature
-from millstream_server.logs.patterns.vocabulary import VARIANTS_MIN, roles, states_outcome
+from millstream_server.logs.patterns.vocabulary import (
+    VARIANTS_MIN,
+    holds_reason,
+    roles,
+    states_outcome,
+)
 from millstream_server.logs.patterns.words import WILDCARD, Phrase, Words, with_wildcards
 
 T = TypeVar("T")
@@ -50,7 +55,9 @@ def template_of(cluster: Sequence[Signature]) -> Steps[Phrase]:
 
 def variants_needed(template: Words, places: Sequence[int]) -> int:
     """Return how many signatures must differ in some places to justify wildcards there. A template
-    that says little, such as ``<*> failed``, needs more."""
+    that says little, such as ``<*> failed``, needs more, and so does the place of a reason."""
+    if any(holds_reason(template, place) for place in places):
+        return _VAGUE_VARIANTS_MIN
     telling = sum(word != WILDCARD and not states_outcome(word) for word in template)
     is_specific = telling >= 2 * (len(places) + (0 in places)) - 1
     return VARIANTS_MIN if is_specific else _VAGUE_VARIANTS_MIN
@@ -131,7 +138,7 @@ class _Family:
             for place, word in enumerate(words):
                 if word != WILDCARD and is_open >> place & 1:
                     template = with_wildcards(words, [place])
-                    if template in self._members:
+                    if template in self._members and not holds_reason(words, place):
                         yield from self._merge(template, [words])
                         break
             yield

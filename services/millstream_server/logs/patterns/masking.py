@@ -1,4 +1,4 @@
-"""Replaces the parts of a message that look like values. All digits are treated alike."""
+"""Replaces the parts of a message that look like values."""
 
 import re
 from functools import lru_cache
@@ -8,11 +8,12 @@ from millstream_server.logs.patterns.words import SEPARATORS, UNSPACED, WILDCARD
 
 TEXT_LENGTH_MAX = 600
 # A long message keeps both ends, because the reason for an error often comes last.
-_HEAD_LENGTH, _TAIL_LENGTH = 3000, 1000
+_HEAD_BYTES, _TAIL_BYTES = 3000, 1000
 _HEAD_WORDS, _TAIL_WORDS = 48, 12
 _WORD_LENGTH_MAX = 100
-_CACHED_LENGTH_MAX = 400
+_CACHED_BYTES_MAX = 400
 _ZEROS = bytes.maketrans(b"123456789", b"0" * 9)
+_HEX_ID = re.compile(rb"[0a-f](?<![0A-Za-z].)[0a-f]{7,}+(?:-[0a-f]{4,}+){0,4}+(?![A-Za-z])")
 
 # Until the last step, a value is spelled 0.
 _ATOM = re.compile(rf"[^{SEPARATORS}{UNSPACED}]++")
@@ -30,11 +31,11 @@ _PHRASE = re.compile(
     re.ASCII,
 )
 _QUOTED = re.compile(
-    r"""((?:err|error|msg|message|reason)"?[=:] ?)?(?<!\w)(["'])([^"']{0,80}+)\2(?!\w)(:?)"""
+    r"""((?:err|error|failed|msg|message|reason)"?[=:] ?)?(?<!\w)(["'])([^"']{0,80}+)\2(?!\w)(:?)"""
 )
 _QUOTED_WORDS_MAX = 3
 _VALUE = re.compile(
-    r"\d|@|^[.~]*+/.|/.*[/.].|\\.*\\|^[a-f]{8,}$|^[a-z-]++(?:\.[a-z-]++){2,}+$"
+    r"\d|@|^[.~]*+/.|/.*[/.].|\\.*\\|^[a-z-]++(?:\.[a-z-]++){2,}+$"
     r"|.\.(?:com|net|org|io|local|internal)$"
 )
 _VALUES = re.compile(r"0(?:[ ,;:|]++0)++")
@@ -44,16 +45,16 @@ _QUALIFIED = re.compile(r"0 ?\(0?\)|(?<= )[<>]0(?!>)")
 
 def masked(message: str) -> str:
     """Return a message as one printable line, with wildcards in place of its values."""
-    if len(message) > _HEAD_LENGTH + _TAIL_LENGTH:
-        head, tail = message[:_HEAD_LENGTH], message[-_TAIL_LENGTH:]
-        message = f"{head}0 0{tail}"  # The words at the cut become values.
-    data = with_zeros(message.encode("utf-8", "replace"))
-    return _cached(data) if len(data) <= _CACHED_LENGTH_MAX else _masked(data)
+    data = premasked(message)
+    if len(data) > _HEAD_BYTES + _TAIL_BYTES:
+        data = data[:_HEAD_BYTES] + b"0 0" + data[-_TAIL_BYTES:]  # The cut words become values.
+    return _cached(data) if len(data) <= _CACHED_BYTES_MAX else _masked(data)
 
 
-def with_zeros(data: bytes) -> bytes:
-    """Replace each digit with a zero, which does not change the result of ``masked``."""
-    return data.translate(_ZEROS)
+def premasked(message: str) -> bytes:
+    """Replace digits and hexadecimal IDs with zeros. This cheap first step determines the result of
+    ``masked``, so it serves as the key of caches."""
+    return _HEX_ID.sub(b"0" * 8, message.encode("utf-8", "replace").translate(_ZEROS))
 
 
 def one_line(text: str) -> str:
@@ -65,7 +66,7 @@ def one_line(text: str) -> str:
 
 
 def _masked(data: bytes) -> str:
-    text = one_line(data.decode()).replace(WILDCARD, "0")
+    text = one_line(data.decode("utf-8", "ignore")).replace(WILDCARD, "0")
     # The segments of a request's path are separate words, because they name the endpoint.
     text = _REQUEST.sub(lambda found: found[1] + found[2].replace("/", "\n"), text)
     text = _QUOTED.sub(_masked_quotation, _PHRASE.sub("0", text))

@@ -86,7 +86,7 @@ def example_of(line: Line) -> str:
 
 def has_plain_message(line: Line) -> bool:
     """True if a line is a JSON object whose members state its level and its final message. Its
-    signature then does not depend on the digits in that message."""
+    signature then depends only on the ``premasked`` form of that message."""
     layer = line.json
     return bool(
         layer

@@ -23,13 +23,14 @@ _NAMING = re.compile(
 )
 _REASON = re.compile(
     r"err|error|exception|reason|cause|msg|message|event|action|type|kind|code|failed|failure"
-    r"|cannot|not|t",
+    r"|status|state|result|cannot|not|\w+n't",
     re.IGNORECASE,
 )
 _GRAMMAR = re.compile(
     r"an?|the|is|was|are|were|has|have|had|does|did|can|could|will|to|of|in|on|at|with|and|or|for"
     r"|from|by"
 )
+_PARTICIPLE = re.compile(r"[a-z]{5,}(?:ed|ble)")
 # These continue a compound noun, as in "user profile".
 _NOUN = re.compile(
     r"login|logout|lookup|profile|session|service|data|database|cache|token|password|settings"
@@ -55,11 +56,9 @@ def roles(gaps: Sequence[str], words: Sequence[str]) -> tuple[list[int], list[in
         is_fixed = (
             states_outcome(word)
             or gaps[position + 1].startswith("=")
-            or _REASON.fullmatch(before)
-            or (before == "to" and states_outcome(earlier))
-            or (gap == ": " and position == len(words) - 1 and _is_reason(word, words))
+            or (gap == ": " and position == len(words) - 1 and _is_participle(word, before))
         )
-        if gap == "=" and not is_fixed:
+        if gap == "=" and not (is_fixed or holds_reason(words, position)):
             names.append(position)
         elif not (is_fixed or _GRAMMAR.fullmatch(word)):
             is_named = gap in (" ", ": ", " [", " (") and _is_name(earlier, before, word)
@@ -67,6 +66,12 @@ def roles(gaps: Sequence[str], words: Sequence[str]) -> tuple[list[int], list[in
             (names if is_named or is_surname else others).append(position)
         earlier, before = before, word
     return names, others
+
+
+def holds_reason(words: Sequence[str], position: int) -> bool:
+    """True for a place that usually says what went wrong, as after ``reason`` or ``failed to``."""
+    earlier, before = ("", "", *words[:position])[-2:]
+    return bool(_REASON.fullmatch(before)) or (before == "to" and states_outcome(earlier))
 
 
 def _is_name(earlier: str, before: str, word: str) -> bool:
@@ -78,6 +83,6 @@ def _is_name(earlier: str, before: str, word: str) -> bool:
     )
 
 
-def _is_reason(last: str, words: Sequence[str]) -> bool:
+def _is_participle(word: str, before: str) -> bool:
     """True for a last word such as that of ``Failed to pay: throttled``."""
-    return last.endswith(("ed", "ble")) and not _NAMING.fullmatch(words[len(words) - 2])
+    return bool(_PARTICIPLE.fullmatch(word)) and not _NAMING.fullmatch(before)

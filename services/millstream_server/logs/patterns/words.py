@@ -12,7 +12,7 @@ UNSPACED = r"\u0e00-\u0eff\u3040-\u30ff\u3400-\u9fff"
 #: The characters between words, for a character class.
 SEPARATORS = r"\s=,;:()\[\]{}\"'`<>|«»“”\u3000-\u303f\uff01-\uff0f\uff1a-\uff20"
 _LETTERS = rf"[^{SEPARATORS}{UNSPACED}/.!?]++"
-_WORD = re.compile(rf"(<\*>|[{UNSPACED}]|{_LETTERS}(?:\.{_LETTERS})*+)")
+_WORD = re.compile(rf"(<\*>|[{UNSPACED}]|{_LETTERS}(?:[.']{_LETTERS})*+)")
 
 Words = tuple[str, ...]
 

@@ -10,7 +10,7 @@ from millstream_server.logs.line.core_fields import EXCEPTION
 from millstream_server.logs.line.fields import NESTED, Line
 from millstream_server.logs.line.layers import KEYED_ROWS, MESSAGE_KEYS
 from millstream_server.logs.line.levels import CODED_LEVELS, DEFAULT_LEVEL_KEYS, LEVEL
-from millstream_server.logs.patterns.masking import with_zeros
+from millstream_server.logs.patterns.masking import premasked
 from millstream_server.logs.patterns.signatures import (
     REASONS,
     Signature,
@@ -69,7 +69,12 @@ def _inputs(objects: Objects) -> Iterator[tuple[Hashable, Sequence[Hashable]]]:
     yield from objects.places(_DETAILS)
     for key in filter(objects.keys.__contains__, MESSAGE_KEYS):
         texts = objects.inputs(key)
-        yield key, [with_zeros(text.encode()) if type(text) is str else None for text in texts]
+        if objects.types(key) != {str}:  # A ``Number`` equals the text that spells it.
+            texts = [text if type(text) is str else None for text in texts]
+        distinct: dict[Hashable, bytes] = {
+            text: premasked(text) for text in set(texts) if type(text) is str
+        }
+        yield key, list(map(distinct.get, texts))
     for _, keys, row in KEYED_ROWS:
         if keys <= objects.keys:  # A possible wrapper equals no other line.
             members = zip(*map(objects.values, keys), strict=True)

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 
-_BUCKETS_MAX = 60
+_BUCKETS_MAX = 64
 # Each interval is a multiple of the one before, so buckets can be joined exactly.
 _SECONDS = (1, 5, 15, 30, 60, 300, 900, 1800, 3600, 3 * 3600, 6 * 3600, 12 * 3600)
 _INTERVALS_MS = [1000 * seconds for seconds in (*_SECONDS, *(86_400 << n for n in range(34)))]

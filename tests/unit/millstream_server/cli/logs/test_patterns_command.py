@@ -1,0 +1,72 @@
+"""``millstream patterns`` and ``search_patterns`` against a node."""
+
+import asyncio
+import json
+import shlex
+
+import pytest
+
+from millstream import Admin, NewTopic, Producer, async_search_patterns, search_patterns
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+
+NOON_MS = 1_769_860_800_000
+ONE_PM = "2026-01-31T13:00:00Z"
+
+
+@pytest.fixture(scope="module")
+def address():
+    """Orders arrive for 80 minutes from noon. They begin to fail a minute before 13:00."""
+    with Cluster() as cluster:
+        with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+            admin.create_topics([NewTopic("logs", partitions=2)])
+        lines = [(n, f"INFO Order {n} placed") for n in range(80)]
+        lines += [(n, f"ERROR Order {n} can't be paid\x07") for n in range(59, 80)]
+        with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+            for n, text in lines:
+                producer.send("logs", text, partition=n % 2, timestamp_ms=NOON_MS + 60_000 * n)
+        yield cluster.bootstrap_servers
+
+
+@pytest.fixture
+def run(address, capfd):
+    def run(*words, command="patterns"):
+        return main([command, "-b", address, "logs", *words]), *capfd.readouterr()
+
+    return run
+
+
+def test_a_pipe_receives_a_json_line_for_each_pattern(run):
+    code, out, err = run()
+    placed, failed = map(json.loads, out.splitlines())
+    assert (code, err, failed["count"]) == (0, "", 21)
+    assert (placed["template"], placed["firstMs"]) == ("Order <*> placed", NOON_MS)
+    assert (placed["example"]["text"], placed["trend"]) == ("Order 79 placed", [5] * 16)
+
+
+def test_a_rise_is_measured_against_the_time_without_hits_and_its_query_can_be_pasted(run):
+    _, out, _ = run("level>=error", "--new-since", ONE_PM, "--format", "text")
+    title, _, example, query, *_ = map(str.strip, out.splitlines())
+    assert title == "21  RISING 63x ERROR Order <*> can't be paid"
+    assert example == "example  Order 79 can't be paid"
+    assert run(shlex.split(query)[1], "--count", command="search") == (0, "21\n", "")
+
+
+def test_a_cut_list_of_patterns_says_so_on_both_streams(run):
+    _, out, err = run("-n", "1")
+    assert json.loads(out)["cut"] == {"omittedPatterns": 1, "ungroupedLines": 0}
+    assert "omits 1 of 2 patterns" in err
+
+
+def test_the_exit_code_tells_no_patterns_from_an_error(run):
+    assert run("placed", "--new-since", ONE_PM)[:2] == (1, "")
+    code, _, err = run("--since", "1h", "--new-since", "2h")
+    assert code == 2
+    assert "--since 1h must be earlier than --new-since 2h" in err
+
+
+def test_the_blocking_and_the_asyncio_function_return_the_same_patterns(address):
+    options = {"new_since": ONE_PM, "include_unchanged": True, "bootstrap_servers": address}
+    found = search_patterns("logs", **options)
+    assert [pattern.change for pattern in found] == ["rising", None]
+    assert found == asyncio.run(async_search_patterns("logs", **options))

@@ -1,0 +1,132 @@
+"""The type, message, frame and cause of an exception are found in each language's stack trace."""
+
+import json
+import traceback
+
+import pytest
+
+from millstream_server.logs.line.core_fields import interpret
+from millstream_server.logs.line.fields import Line
+from millstream_server.logs.patterns.signatures import signature_of
+
+
+def lookup():
+    raise KeyError("tea")
+
+
+def wrap(cause):
+    raise RuntimeError("no price\nDETAIL: none") from cause
+
+
+def gather(*members):
+    raise ExceptionGroup("tasks", members)
+
+
+def caught(function, *arguments):
+    with pytest.raises((KeyError, RuntimeError, ExceptionGroup)) as raised:
+        function(*arguments)
+    return raised.value
+
+
+def printed(function, *arguments):
+    return "".join(traceback.format_exception(caught(function, *arguments)))
+
+
+NONE = ("", "", "")
+LOOKUP = ("KeyError", "'tea'", "lookup (test_exceptions.py)")
+WRAP = ("RuntimeError", "no price", "wrap (test_exceptions.py)")
+GROUP = ("ExceptionGroup", "tasks (2 sub-exceptions)", "gather (test_exceptions.py)")
+JAVA = """shop.NoStockException: two
+lines
+\tat shop.Cart.pay(Cart.java:41) ~[shop-1.2.jar:1.2]
+\tSuppressed: java.lang.Error: s
+\t\tat shop.Cart.close(Cart.java:9)
+Caused by: java.lang.RuntimeException: java.io.IOException: full
+\t... 1 more
+Caused by: java.io.IOException: full
+\tat java.base/java.io.File.create(Native Method)
+\t... 3 more"""
+NODE = """TypeError [ERR_CART]: bad
+    at async Cart.pay (file:///srv/cart.js:1:70)
+    at node:internal/main:28:49 {
+  [cause]: Error: ENOENT: no such file
+      at /srv/disk.js:5:3 {
+    errno: -2
+  }
+}"""
+DOTNET = """System.InvalidOperationException: no order
+ ---> System.Net.Sockets.SocketException (111): Connection refused
+   at Shop.Db.Open(String name) in C:\\src\\Db.cs:line 12
+   --- End of inner exception stack trace ---
+   at Shop.Cart.Pay(Int32 id) in /src/Cart.cs:line 40"""
+GO = """http: panic serving 10.0.0.7:5031: assignment to entry in nil map
+goroutine 7 [running]:
+net/http.(*conn).serve.func1()
+\t/usr/local/go/src/net/http/server.go:1898 +0xbe
+panic({0x6a2b40?, 0x75e0d0?})
+\t/usr/local/go/src/runtime/panic.go:770 +0x132
+example.com/shop/cart.(*Cart).Pay(0x0, {0x1, 0x2})
+\t/src/cart/cart.go:14 +0x2c
+main.main()
+\t/src/main.go:4 +0x1"""
+TRACES = {
+    "python": (printed(lookup), LOOKUP, NONE),
+    "python chain": (printed(wrap, caught(wrap, caught(lookup))), WRAP, LOOKUP),
+    "python cause without frames": (printed(wrap, OSError("x")), WRAP, ("OSError", "x", "")),
+    "python group": (printed(gather, caught(gather, caught(lookup)), OSError()), GROUP, LOOKUP),
+    "python group as a cause": (printed(wrap, caught(gather, caught(lookup))), WRAP, LOOKUP),
+    "java": (
+        JAVA,
+        ("shop.NoStockException", "two", "shop.Cart.pay (Cart.java)"),
+        ("java.io.IOException", "full", "java.io.File.create"),
+    ),
+    "node": (
+        NODE,
+        ("TypeError", "bad", "Cart.pay (cart.js)"),
+        ("Error", "ENOENT: no such file", "disk.js"),
+    ),
+    "dotnet": (
+        DOTNET,
+        ("System.InvalidOperationException", "no order", "Shop.Cart.Pay (Cart.cs)"),
+        ("System.Net.Sockets.SocketException", "Connection refused", "Shop.Db.Open (Db.cs)"),
+    ),
+    "go": (GO, ("panic", "assignment to entry in nil map", "cart.(*Cart).Pay (cart.go)"), NONE),
+}
+
+
+def line_of(value):
+    return Line("", None, (value if isinstance(value, str) else json.dumps(value)).encode(), ())
+
+
+@pytest.mark.parametrize("name", TRACES)
+def test_an_exception_has_the_same_parts_and_signature_in_a_field_and_in_text(name):
+    trace, raised, cause = TRACES[name]
+    values = [
+        trace,
+        trace.replace("\n", "\r\n"),
+        f"2026-01-31 12:00:00,123 ERROR Order 7 failed\n{trace}",
+        {"level": "error", "message": "failed", "exception": trace},
+        {"level": 50, "err": {"stack": trace}},
+        {"level": "error", "message": f"failed\n{trace}"},
+        {"log": json.dumps({"msg": "x", "stack_trace": trace}), "stream": "stderr", "time": "1"},
+    ]
+    for value in values:
+        line = interpret(line_of(value))
+        assert (line.exception_type, line.exception_message, line.exception_frame) == raised, value
+        assert (line.cause_type, line.cause_message, line.cause_frame) == cause, value
+    [text] = {signature_of(line_of(value)).text for value in values}
+    assert text.startswith(f"{raised[0]} @ {raised[2]}")
+    assert cause[2] in text
+
+
+def test_line_numbers_and_generated_names_do_not_change_the_signature_of_an_exception():
+    trace = "shop.NoStock: order {0}\n\tat shop.Cart.lambda$pay${0}(Cart.java:{0})"
+    texts = {signature_of(line_of(trace.format(number))).text for number in (1, 22)}
+    assert texts == {"shop.NoStock @ shop.Cart.lambda$pay$<*> (Cart.java)"}
+
+
+@pytest.mark.parametrize(
+    "value", ["We meet\n  at noon", {"msg": "late", "stacktrace": "main.pay\n\t/src/cart.go:4"}]
+)
+def test_frames_without_a_type_are_no_exception(value):
+    assert not interpret(line_of(value)).HasField("exception_type")
