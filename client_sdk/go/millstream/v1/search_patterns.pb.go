@@ -193,7 +193,7 @@ type LogPattern struct {
 	FirstMs int64 `protobuf:"varint,5,opt,name=first_ms,json=firstMs,proto3" json:"first_ms,omitempty"`
 	// The latest record timestamp, milliseconds since 1970 UTC.
 	LastMs int64 `protobuf:"varint,6,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"`
-	// The number of lines in each of up to 60 time buckets, which `PatternSummary` describes.
+	// The number of lines in each of up to 64 time buckets, which `PatternSummary` describes.
 	Trend []uint64 `protobuf:"varint,7,rep,packed,name=trend,proto3" json:"trend,omitempty"`
 	// The latest line.
 	Example *PatternExample `protobuf:"bytes,8,opt,name=example,proto3" json:"example,omitempty"`

@@ -138,7 +138,7 @@ class LogPattern(_message.Message):
     """The terms that `query` adds to the request's query. `NOT (CONDITION)` hides the pattern."""
     @_builtins.property
     def trend(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The number of lines in each of up to 60 time buckets, which `PatternSummary` describes."""
+        """The number of lines in each of up to 64 time buckets, which `PatternSummary` describes."""
 
     @_builtins.property
     def example(self) -> Global___PatternExample:

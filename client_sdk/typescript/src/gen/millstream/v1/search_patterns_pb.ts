@@ -128,7 +128,7 @@ export type LogPattern = Message<"millstream.v1.LogPattern"> & {
   lastMs: bigint;
 
   /**
-   * The number of lines in each of up to 60 time buckets, which `PatternSummary` describes.
+   * The number of lines in each of up to 64 time buckets, which `PatternSummary` describes.
    *
    * @generated from field: repeated uint64 trend = 7;
    */
