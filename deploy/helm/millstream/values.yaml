@@ -77,6 +77,8 @@ console:
   enabled: false
   # Origins at which browsers open the console, such as https://logs.example.com. The names of the chart's Services need no entry.
   origins: []
+  # The console's address in the links of notifications. Empty: the first origin, the external Service or the internal one.
+  url: ""
 
 tls:
   # Use TLS between nodes and for clients. cert-manager issues the certificates, unless existingSecret is set.
@@ -120,6 +122,15 @@ provisioning:
   # Each has a user, a list of operations, and at least one of topics, groups, transactionalIds and `cluster: true`.
   # A final * makes a name a prefix. Optional: `permission: deny`, and host.
   acls: []
+  # Alerts on log lines, as in a file for `millstream alert apply`. The rules search with the permissions of the admin token.
+  alerts:
+    # Each has a name, a kind (webhook, slack or alertmanager) and a urlSecret, which is the name of a Secret with the key `url`.
+    # A URL that is no secret may be given as url instead.
+    destinations: []
+    # Such as {name: errors, topics: otlp-logs, query: level>=error, above: 10, within: 5m, to: [oncall]}.
+    rules: []
+    # Delete the rules that the chart created and that the values now omit.
+    prune: false
   # Run the Job as a hook, so that Helm waits for it and reports its failure. With --wait, hooks start only when all pods are ready,
   # so set this to false if a parent chart's pods need the topics to become ready. The Job then also runs after a rollback.
   hook: true
@@ -176,6 +187,7 @@ monitoring:
 
 networkPolicy:
   # Admit clients only from this namespace, and from namespaces with the label millstream-client=true.
+  # Outgoing connections, such as those to the destinations of alerts, are not restricted.
   enabled: true
   # Further NetworkPolicy peers that may connect as clients.
   extraClients: []

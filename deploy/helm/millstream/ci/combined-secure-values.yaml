@@ -20,3 +20,8 @@ provisioning:
     - {name: shipper, passwordSecret: shipper-password}
   acls:
     - {user: shipper, operations: [write], topics: [otlp-logs]}
+  alerts:
+    destinations:
+      - {name: oncall, kind: slack, urlSecret: oncall-url}
+    rules:
+      - {name: errors, topics: otlp-logs, query: level>=error, above: 10, to: [oncall]}

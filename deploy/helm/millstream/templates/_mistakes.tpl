@@ -45,6 +45,9 @@ auth.authentication must be required or optional. To turn authentication off, re
 {{- range $index, $user := ($values.provisioning).users }}
   {{- $_ := set $secrets (printf "provisioning.users[%d].passwordSecret" $index) (list "password" .passwordSecret) }}
 {{- end }}
+{{- range $index, $destination := (($values.provisioning).alerts).destinations }}
+  {{- $_ := set $secrets (printf "provisioning.alerts.destinations[%d].urlSecret" $index) (list "url" .urlSecret) }}
+{{- end }}
 {{- range $name, $secret := $secrets }}
   {{- $key := first $secret }}
   {{- with last $secret }}

@@ -2,12 +2,23 @@
 {{- define "millstream.declaration" -}}
 {{- /* With --reuse-values, a release of an older chart lacks this value. */ -}}
 {{- with .Values.provisioning -}}
-  {{- if or .topics .users .acls -}}
+  {{- $hasAlerts := or (.alerts).rules (.alerts).destinations (.alerts).prune -}}
+  {{- if or .topics .users .acls $hasAlerts -}}
     {{- $users := list -}}
     {{- range $index, $user := .users -}}
       {{- $users = append $users (dict "name" .name "passwordFile" (printf "password-%d" $index)) -}}
     {{- end -}}
-    {{- toPrettyJson (dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list)) -}}
+    {{- $declaration := dict "topics" (.topics | default list) "users" $users "acls" (.acls | default list) -}}
+    {{- if $hasAlerts -}}
+      {{- $destinations := list -}}
+      {{- range $index, $destination := .alerts.destinations -}}
+        {{- $url := empty .urlSecret | ternary (dict "url" .url) (dict "urlFile" (printf "url-%d" $index)) -}}
+        {{- $destinations = append $destinations (merge $url (pick . "name" "kind")) -}}
+      {{- end -}}
+      {{- /* Adopting keeps the rules working when a later upgrade turns on auth. */ -}}
+      {{- $_ := set $declaration "alerts" (merge (dict "source" "helm" "adopt" true "destinations" $destinations) (pick .alerts "rules" "prune")) -}}
+    {{- end -}}
+    {{- toPrettyJson $declaration -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -29,7 +40,7 @@ provisioning.users and provisioning.acls have no effect without auth.enabled=tru
   {{- else if and (not (include "millstream.provisioningLogsIn" $)) (or .users (eq $auth.authentication "required") (eq $auth.authorization "enforce")) }}
 provisioning logs in with the admin token. Set auth.adminTokenSecret, and tls.enabled=true or auth.allowPlaintextCredentials=true.
   {{- end }}
-  {{- range $kind, $entries := pick . "topics" "users" }}
+  {{- range $kind, $entries := dict "topics" .topics "users" .users "alerts.rules" (.alerts).rules "alerts.destinations" (.alerts).destinations }}
     {{- $names := list }}
     {{- range $entries }}
       {{- if has .name $names }}
@@ -41,6 +52,16 @@ provisioning.{{ $kind }} declares {{ .name }} more than once.
   {{- range .topics }}
     {{- if gt (int .replicationFactor) (int $brokers) }}
 The replicationFactor of the topic {{ .name }} is higher than the number of brokers, which is {{ $brokers }}.
+    {{- end }}
+  {{- end }}
+  {{- range (.alerts).destinations }}
+    {{- if eq (empty .url) (empty .urlSecret) }}
+The destination {{ .name }} in provisioning.alerts needs exactly one of urlSecret and url.
+    {{- end }}
+  {{- end }}
+  {{- range (.alerts).rules }}
+    {{- if ne 1 (len (compact (list (hasKey . "above") .silence .newPattern))) }}
+The rule {{ .name }} in provisioning.alerts needs exactly one of above, silence and newPattern.
     {{- end }}
   {{- end }}
   {{- range .acls }}

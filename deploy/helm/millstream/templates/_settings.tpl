@@ -81,7 +81,8 @@ Takes (list ROOT WORKLOAD).
   {{- if and $values.external.enabled (include "millstream.externalHost" (list $root "")) -}}
     {{- $origins = append $origins (printf "%s://%s" ($values.external.tls.enabled | ternary "https" "http") (include "millstream.externalBootstrap" (list $root 0))) -}}
   {{- end -}}
-  {{- $_ := merge $settings (dict "console.enable" true "console.origins" $origins) -}}
+  {{- $url := $values.console.url | default (first $values.console.origins) | default (last $origins) -}}
+  {{- $_ := merge $settings (dict "console.enable" true "console.origins" $origins "console.url" $url) -}}
 {{- end -}}
 {{- if has "broker" $workload.roles -}}
   {{- range include "millstream.syslogPorts" $root | fromJsonArray -}}

@@ -121,4 +121,12 @@ spec:
                   items:
                     - {key: password, path: password-{{ $index }}}
               {{- end }}
+              {{- range $index, $destination := ($values.provisioning.alerts).destinations }}
+              {{- with .urlSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items:
+                    - {key: url, path: url-{{ $index }}}
+              {{- end }}
+              {{- end }}
 {{- end }}

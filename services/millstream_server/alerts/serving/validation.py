@@ -143,7 +143,7 @@ def _settle_periods(rule: pb.AlertRule) -> None:
         raise invalid(f"the window must be between one second and {_WINDOW_DAYS_MAX} days")
     is_grouped_silence = rule.kind == pb.ALERT_KIND_SILENCE and rule.group_by
     if rule.kind == pb.ALERT_KIND_NEW_PATTERN or is_grouped_silence:
-        rule.baseline_ms = rule.baseline_ms or DAY_MS
+        rule.baseline_ms = rule.baseline_ms or (_WINDOW_MS if is_grouped_silence else DAY_MS)
         if not _WINDOW_MS_MIN <= rule.baseline_ms <= _BASELINE_DAYS_MAX * DAY_MS:
             raise invalid(f"the baseline must be between one second and {_BASELINE_DAYS_MAX} days")
     elif rule.baseline_ms:

@@ -60,7 +60,8 @@ Baseline = Annotated[
     typer.Option(
         "--baseline",
         metavar="DURATION",
-        help="How long a pattern, or a group of `--silence`, stays known. The default is `1d`.",
+        help="How far to look back for known patterns (by default `1d`), or for the groups that "
+        "a new `--silence` rule expects (by default `5m`).",
     ),
 ]
 Webhook = Annotated[

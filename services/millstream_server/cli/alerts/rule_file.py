@@ -4,6 +4,8 @@ import os
 from pathlib import Path
 from typing import Self
 
+from msgspec import field
+
 from millstream import AlertDestination, AlertRule
 from millstream_metadata.security.principals import TEXT_BYTES_MAX
 from millstream_server.cli.alerts.options import duration_ms, kinds_of, read_url, split
@@ -53,7 +55,7 @@ class DeclaredRule(Entry, frozen=True):
     by: _Names = ()
     baseline: str = ""
     to: _Names = ()
-    labels: dict[str, str | bool | int] = {}
+    labels: dict[str, str | bool | int] = field(default_factory=dict)
     description: str = ""
 
     @classmethod

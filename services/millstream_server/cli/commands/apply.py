@@ -1,4 +1,4 @@
-"""``millstream cluster apply``: creates and updates the topics, users, ACLs and alerts of a file."""
+"""``millstream cluster apply``: applies the topics, users, ACLs and alerts of a file."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence

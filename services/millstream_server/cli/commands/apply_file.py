@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Annotated, Literal
 
-from msgspec import Meta
+from msgspec import Meta, field
 
 from millstream import Acl, TopicInfo
 from millstream_metadata.security.acls import normalized_host
@@ -27,7 +27,7 @@ class DeclaredTopic(Entry, frozen=True):
     name: str
     partitions: _Count = 0
     replication_factor: _Count = 0
-    settings: dict[str, str | bool | int | float] = {}
+    settings: dict[str, str | bool | int | float] = field(default_factory=dict)
 
     def missing_settings(self, existing: TopicInfo | None) -> dict[str, str]:
         """Return the declared values that the topic does not have yet."""

@@ -15,8 +15,9 @@ class AlertRule:
     - "silence": the window has no line.
     - "new_pattern": a line has a pattern that did not occur before.
 
-    With ``group_by``, each combination of the fields' values fires separately. A group or a pattern
-    is known if it had a line within ``baseline_ms``, by default a day. ``destinations`` has names.
+    With ``group_by``, each combination of the fields' values fires separately. ``baseline_ms`` is
+    how far the rule looks back for known patterns (by default a day), or for the groups that a new
+    silence rule expects (by default five minutes). ``destinations`` has names.
     """
 
     name: str
